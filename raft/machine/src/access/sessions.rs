@@ -60,6 +60,11 @@ impl EndedSessions {
         self.0.get(name)
     }
 
+    /// Whether any user has [returned](SessionEnd::Returned) after this version of the catalog.
+    pub fn has_return_after(&self, version: u64) -> bool {
+        self.0.values().any(|ends| ends.return_version > version)
+    }
+
     /// Whether the session that `name` began at this time, with this version of the catalog, is logged out.
     pub fn is_logged_out(&self, name: &str, begun_ms: u64, version: u64) -> bool {
         let mut entries = [name, EVERYONE].into_iter().filter_map(|name| self.of(name));

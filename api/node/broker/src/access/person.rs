@@ -10,6 +10,8 @@ pub struct Person {
     pub name: String,
     /// The users whose rules the person has.
     pub users: Vec<String>,
+    /// Whether the person may have had other users at the sign-in.
+    pub is_remapped: bool,
 }
 
 impl Person {
@@ -63,7 +65,8 @@ mod tests {
             user("former", Role::Admin, false, &[]),
         ];
         let catalog = Catalog { users: Arc::new(users.into()), ..Catalog::default() };
-        let person = Person { name: "oidc:eve".into(), users: names.iter().map(|&it| it.into()).collect() };
+        let users = names.iter().map(|&it| it.into()).collect();
+        let person = Person { name: "oidc:eve".into(), users, is_remapped: false };
         let user = person.as_user(&catalog)?;
         let may = |topic: &&str| {
             let source = [127, 0, 0, 1].into();

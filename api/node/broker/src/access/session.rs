@@ -98,6 +98,10 @@ impl Session {
                 let user = catalog.users.get(name).filter(|_| !has_changed && !has_returned(name));
                 user.filter(|user| verify(user, &is_by)).map(Cow::Borrowed).ok_or_else(over)
             }
+            // The users of the sign-in are unknown then, so each user counts: a new mapping must not undo an end.
+            Owner::Person(person) if person.is_remapped && ended.has_return_after(self.catalog_version) => {
+                Err(over())
+            }
             Owner::Person(person) if person.users.iter().any(|user| has_returned(user)) => Err(over()),
             Owner::Person(person) => {
                 let unknown = || Fault::Unauthorized(errors::sign_in_no_user(name));
@@ -126,5 +130,40 @@ impl Logouts {
 
     fn contains(&self, session: &Session) -> bool {
         session.is_among(&self.ended.read().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use machine::access::Role;
+
+    use super::*;
+
+    #[test]
+    fn a_sign_in_stays_ended_when_the_user_that_ended_it_is_no_longer_mapped() {
+        let shop = User {
+            name: "shop".into(),
+            secret: Vec::new(),
+            role: Role::Normal,
+            enabled: true,
+            created_ms: 0,
+            revision: 0,
+            rules: Vec::new(),
+        };
+        let mut ended = EndedSessions::default();
+        ended.note("mail", SessionEnd::Returned { version: 5 }, clock::now_ms(), 5);
+        let users = Arc::new([("shop".to_owned(), shop)].into());
+        let catalog = Catalog { users, ended_sessions: Arc::new(ended), ..Catalog::default() };
+        let lives = |catalog_version: u64, is_remapped: bool| {
+            let owner =
+                Owner::Person(Person { name: "oidc:eve".into(), users: vec!["shop".into()], is_remapped });
+            let session = Session { owner, begun_ms: 1, catalog_version, cluster: None, ends_ms: u64::MAX };
+            session.user(&catalog, &Logouts::default(), |_, _| true).is_ok()
+        };
+        assert!(!lives(4, true));
+        assert!(lives(4, false), "the person never had that user");
+        assert!(lives(5, true), "the sign-in came after the end");
     }
 }

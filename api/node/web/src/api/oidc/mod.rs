@@ -28,6 +28,7 @@ use broker::Broker;
 use broker::access::person::Person;
 use broker::connections::Peer;
 use credentials::secrets_key::SecretsKey;
+use machine::hash::hash64;
 use raft::clock;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -113,9 +114,22 @@ impl Oidc {
                  together. Ask an administrator to map fewer groups"
             )));
         }
-        let sign_in = SignIn { issuer: issuer.clone(), groups, age_max_ms: session.as_millis() as u64 };
+        let (users_hash, age_max_ms) = (hash_of(&self.users_of(&groups)), session.as_millis() as u64);
+        let sign_in = SignIn { issuer: issuer.clone(), groups, users_hash, age_max_ms };
         Ok(Session::of_person(format!("{NAME_PREFIX}{name}"), sign_in, clock::now_ms()))
     }
+
+    /// The users that these groups are mapped to, sorted by name.
+    fn users_of(&self, groups: &BTreeSet<String>) -> Vec<String> {
+        let mapped = self.options.users_by_group.iter().filter(|(group, _)| groups.contains(group));
+        let users: BTreeSet<_> = mapped.map(|(_, user)| user.clone()).collect();
+        users.into_iter().collect()
+    }
+}
+
+/// See [`SignIn::users_hash`]. No user has a colon in its name.
+fn hash_of(users: &[String]) -> u64 {
+    hash64(users.join(":").as_bytes())
 }
 
 impl IdentityProvider for Oidc {
@@ -126,10 +140,10 @@ impl IdentityProvider for Oidc {
     }
 
     fn person(&self, session: &Session) -> Option<Person> {
-        let SignIn { groups, .. } = session.sign_in.as_ref().filter(|it| it.issuer == self.options.issuer)?;
-        let mapped = self.options.users_by_group.iter().filter(|(group, _)| groups.contains(group));
-        let users: BTreeSet<_> = mapped.map(|(_, user)| user.clone()).collect();
-        Some(Person { name: session.user.clone(), users: users.into_iter().collect() })
+        let sign_in = session.sign_in.as_ref().filter(|it| it.issuer == self.options.issuer)?;
+        let users = self.users_of(&sign_in.groups);
+        let is_remapped = hash_of(&users) != sign_in.users_hash;
+        Some(Person { name: session.user.clone(), users, is_remapped })
     }
 }
 
@@ -276,11 +290,23 @@ mod tests {
     }
 
     #[test]
+    fn a_person_is_remapped_only_if_their_own_users_have_changed() {
+        let with = |mapping: &[(&str, &str)]| oidc("http://127.0.0.1:1", mapping);
+        let session = with(&[("a", "shop"), ("b", "mail")]).session(&eve(&["a", "b"])).unwrap();
+        assert!(!with(&[("b", "mail"), ("a", "shop"), ("c", "see")]).person(&session).unwrap().is_remapped);
+        assert!(with(&[("a", "shop")]).person(&session).unwrap().is_remapped);
+    }
+
+    #[test]
     fn a_shorter_time_in_the_options_applies_to_open_sessions() {
         let oidc = oidc("http://127.0.0.1:1", &[]);
         let begun = |ago_ms: u64| {
-            let sign_in =
-                SignIn { issuer: oidc.options.issuer.clone(), groups: [].into(), age_max_ms: 3_600_000 };
+            let sign_in = SignIn {
+                issuer: oidc.options.issuer.clone(),
+                groups: [].into(),
+                users_hash: 0,
+                age_max_ms: 3_600_000,
+            };
             Session::of_person("oidc:eve".into(), sign_in, clock::now_ms() - ago_ms)
         };
         assert!(oidc.adopt(begun(0)).is_some() && oidc.adopt(begun(60_000)).is_none());
