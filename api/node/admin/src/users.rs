@@ -8,6 +8,7 @@ use credentials::secret;
 use credentials::secrets_key::SecretsKey;
 use machine::AccessAction;
 use machine::access::{Action, Asked, Decision, Effect, Kind, Pattern, Resource, Role, Rule, Target, User};
+use machine::limits::RULES_PER_USER_MAX;
 use machine::request::{Rejection, RequestError};
 use proto::admin::{
     self, AccessRule, CreateUserRequest, DeleteRulesRequest, DeleteRulesResponse, DeleteUserRequest,
@@ -99,6 +100,29 @@ pub(super) fn list(
         name => vec![wire_user(&known(broker, name)?)],
     };
     Ok(ListUsersResponse { users })
+}
+
+/// Checks rules that a request sets one by one. No change is undone, so a refusal must come before the first change.
+///
+/// # Errors
+/// If the user is missing, a rule is invalid, or the user has no room for all rules.
+pub async fn check_rules(
+    broker: &Administrator<'_>,
+    user: &str,
+    rules: &[AccessRule],
+    deadline: Instant,
+) -> Result<(), Fault> {
+    resolve::confirm_catalog(broker.node, deadline).await?;
+    let mut held = known(broker, user)?.rules;
+    for wire in rules {
+        let new = rule(wire)?;
+        held.retain(|it| it.resource != new.resource || it.effect != new.effect);
+        held.push(new);
+        if held.len() > RULES_PER_USER_MAX {
+            return Err(Fault::BadRequest(errors::rules_many(user, RULES_PER_USER_MAX)));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn set_rule(

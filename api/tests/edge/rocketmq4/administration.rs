@@ -38,6 +38,7 @@ const TOPIC_CONFIG: i32 = 351;
 const GROUP_CONFIG: i32 = 352;
 const CREATE_USER: i32 = 3001;
 const DELETE_USER: i32 = 3003;
+const CREATE_ACL: i32 = 3006;
 
 fn text(frame: &Frame) -> &str {
     std::str::from_utf8(&frame.body).expect("text")
@@ -334,5 +335,23 @@ async fn a_refused_change_of_an_account_changes_nothing() {
         let refused = tool.call_as(admin, UPDATE_ACCOUNT, &account, "").await;
         assert!(refused.code == 1 && refused.remark.contains(why), "{refused:?}");
         assert_eq!(tool.call_as(admin, ACCOUNTS, &[], "").await.ok().json(), before, "{why}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_list_of_rules_changes_nothing() {
+    let guarded = Guarded::start().await;
+    guarded.user("shop", Role::Normal, Vec::new()).await;
+    let remoting = serve(&guarded.server).await;
+    let mut tool = Older::connect(remoting.broker, "tool").await;
+    let entry = |topic: &str| json!({ "resource": format!("Topic:{topic}"), "actions": ["Pub"] });
+    let many: Vec<_> = (0..=machine::limits::RULES_PER_USER_MAX).map(|it| entry(&format!("t{it}"))).collect();
+    for (entries, why) in
+        [(vec![entry("orders"), entry("a*b")], "is no resource"), (many, "as many as there may be")]
+    {
+        let body = json!({ "policies": [{ "entries": entries }] }).to_string();
+        let refused = tool.call_as(("admin", SECRET), CREATE_ACL, &[("subject", "User:shop")], &body).await;
+        assert!(refused.code == 1 && refused.remark.contains(why), "{refused:?}");
+        assert!(guarded.server.node.catalog().users["shop"].rules.is_empty(), "{why}");
     }
 }

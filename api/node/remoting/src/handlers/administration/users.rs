@@ -10,7 +10,7 @@ use proto::admin::{
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::{Call, fastjson};
 use crate::commands::{Refusal, Reply, consumers};
@@ -247,8 +247,13 @@ pub async fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
 pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     let user = user_of(call.text("subject")?);
     let asked: AclInfo = consumers::read(call.body)?;
-    for entry in asked.policies.into_iter().flat_map(|policy| policy.entries) {
-        let rule = SetRuleRequest { user: user.to_owned(), rule: Some(entry.rule()), ..Default::default() };
+    let rules: Vec<AccessRule> =
+        asked.policies.into_iter().flat_map(|policy| policy.entries).map(Entry::rule).collect();
+    admin::check_rules(call.broker(), user, &rules, call.deadline)
+        .await
+        .map_err(|fault| Status::invalid_argument(fault.to_string()))?;
+    for rule in rules {
+        let rule = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
         call.service().set_rule(call.request(rule)).await?;
     }
     Ok(Reply::done())
