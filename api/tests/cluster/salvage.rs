@@ -1,6 +1,7 @@
 //! `log salvage` saves every message of a stopped node that a consumer group may still need.
 
 use serde_json::{Value, json};
+use store::limits::FRAME_HEADER_BYTES;
 use testkit::{Local, ledgermq, until};
 
 use crate::cluster::damage::{FIRST_SEGMENT, flip, group_dir, written};
@@ -98,6 +99,35 @@ fn salvage_keeps_the_message_that_takes_the_dedup_key_of_a_purged_one() {
     local.client(&["send", "jobs", "--key", "k", "--body", "needed"]).code(0);
     kill_and_damage(&local, "g1", b"damaged");
     assert_eq!(unacked_of(&local).0, ["jobs purged", "jobs needed"]);
+}
+
+#[test]
+fn salvage_saves_a_message_in_its_own_topic_or_counts_it_if_its_command_is_damaged() {
+    let (local, _) = Local::start(1, 1);
+    for topic in ["one", "two", "three", "four"] {
+        local.client(&["topic", "create", topic, "--queues", "1"]).code(0);
+    }
+    local.client(&["send", "two", "--body", "needed"]).code(0);
+    local.client(&["send", "two", "--body", "later"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let dir = group_dir(&local, 1, "g1");
+    std::fs::remove_dir_all(dir.join("tables")).expect("removed");
+    let segment = dir.join("log").join(FIRST_SEGMENT);
+    let bytes = written(&segment);
+    let body = bytes.windows(6).position(|bytes| bytes == b"needed").expect("the body");
+    let frame = bytes[..body].windows(4).rposition(|bytes| bytes == b"LMQF").expect("its frame");
+    let command = frame as u64 + FRAME_HEADER_BYTES;
+    // The length, the kind, the topic and the queue of the command.
+    for at in command..command + 7 {
+        flip(&segment, at);
+        let (mut messages, report) = unacked_of(&local);
+        messages.sort();
+        let lost = report["lost_messages"].as_u64().expect("a number");
+        let is_counted = messages == ["two later"] && lost > 0;
+        assert!(is_counted || messages == ["two later", "two needed"], "byte {at}: {messages:?} {report}");
+        flip(&segment, at);
+        std::fs::remove_file(local.data.path().join("saved.jsonl")).expect("removed");
+    }
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Reads the messages of a node that cannot run, if no other node has its data: see `ledgermq log salvage`.
 //!
 //! The tables list the messages. The salvage copies them, and the state machine applies the rest of the log to the
-//! copy, as at a start of the node. From a damaged frame it applies the messages that are intact. If the tables are
+//! copy, as at a start of the node. From a damaged frame it saves the messages that are intact. If the tables are
 //! damaged, it uses those of a snapshot. If there are none either, the log is enough as long as it is complete.
 //! Otherwise the salvage lists all messages of the log, even deleted ones.
 //!
 //! Each record has its own checksum. So a damaged byte costs one message, not all messages of its frame.
 
+mod damaged;
 mod rows;
 
 use std::any::Any;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use machine::catalog::Catalog;
-use machine::command::{Command, Commands};
+use machine::command::Commands;
 use machine::hash::hash64;
 use machine::names::RaftGroupId;
 use machine::{FrameContext, MachineFailure, Replica};
@@ -80,7 +81,7 @@ pub enum MessageState {
         /// False if it was sent again or discarded.
         is_open: bool,
     },
-    /// Any of these, or deleted. Its tables are lost.
+    /// Any of these, or deleted. Its tables are lost, or its command in the log is damaged.
     Unknown,
 }
 
@@ -123,8 +124,10 @@ pub enum Found {
         group: RaftGroupId,
         /// The damage and its position.
         damage: Damage,
-        /// Maximum number of lost messages: those of its commands that were not readable. `None` if unknown.
-        messages: Option<u32>,
+        /// The number of its messages and other commands that were not saved.
+        messages: u32,
+        /// Whether it may have had further messages, which cannot be counted.
+        may_be_more: bool,
     },
     /// The tables of a Raft group are lost: see [`MessageState::Unknown`]. For `meta`: all or part of the catalog is lost.
     LostTables {
@@ -363,10 +366,7 @@ impl Salvage {
         let walked = log.walk(from, &mut |piece| {
             let applied = match &piece.damage {
                 None => apply(replica, &piece).map(ControlFlow::Continue),
-                Some(damage) => apply_intact(replica, &piece).map(|saved| {
-                    let messages = lost_messages(&piece, saved);
-                    visit(Found::LostFrame { group, damage: damage.clone(), messages })
-                }),
+                Some(damage) => damaged::save(group, &self.catalog, replica, (&piece, damage), visit),
             };
             match applied {
                 Ok(flow) => flow,
@@ -390,7 +390,6 @@ impl Salvage {
         let mut ended = ControlFlow::Continue(());
         let path = self.dir(group);
         let walked = log.walk(0, &mut |piece| {
-            let stored_ms = piece.header.map(|header| header.log_time_ms);
             let mut saved = 0;
             let commands = Commands::new(&piece.body).map_while(Result::ok);
             // A relocated record may be the only remaining copy. Its queue is unknown.
@@ -398,43 +397,19 @@ impl Salvage {
                 let queue = queue.map_or(0, |queue| queue.number);
                 let Ok(record) = MessageRecord::decode(&record) else { continue };
                 saved += 1;
-                let message = Salvaged {
-                    group,
-                    topic: record.topic.clone(),
-                    queue,
-                    offset: None,
-                    stored_ms,
-                    state: MessageState::Unknown,
-                    unacked_by: None,
-                    record: Ok(record),
-                };
-                ended = visit(Found::Message(Box::new(message)));
+                ended = visit(damaged::without_place(group, &piece, queue, record));
                 if ended.is_break() {
                     return ended;
                 }
             }
             if let Some(damage) = piece.damage.clone() {
-                let messages = lost_messages(&piece, saved);
-                ended = visit(Found::LostFrame { group, damage, messages });
+                ended = visit(damaged::lost_frame(group, &piece, damage, saved));
             }
             ended
         });
         walked.map_err(io_at(&path))?;
         Ok(ended)
     }
-}
-
-/// The most messages that a damaged frame had beside the `saved` ones. A batch is one command with many messages.
-fn lost_messages(piece: &Piece, saved: u32) -> Option<u32> {
-    let mut most = piece.header?.command_count;
-    for command in Commands::new(&piece.body) {
-        match command {
-            Ok((_, command)) => most += (command.into_records().len() as u32).saturating_sub(1),
-            Err(error) if error.hides_messages() => return None,
-            Err(_) => {}
-        }
-    }
-    Some(most.saturating_sub(saved))
 }
 
 /// Applies an undamaged frame.
@@ -447,32 +422,6 @@ fn apply(replica: &mut Replica, piece: &Piece) -> Result<(), MachineFailure> {
         // They contain no messages.
         Some(FrameKind::Blank | FrameKind::Membership) | None => Ok(()),
     }
-}
-
-/// Applies the intact messages of a damaged frame, as far as its commands can be separated. Returns their number.
-fn apply_intact(replica: &mut Replica, piece: &Piece) -> Result<u32, MachineFailure> {
-    if let Replica::Broker(machine) = replica {
-        machine.accept_all();
-    }
-    let messages = |(at, command)| match command {
-        Command::Publish(message) => vec![(at, message)],
-        Command::PublishAll(messages) | Command::AcknowledgeAndPublish { messages, .. } => {
-            messages.into_iter().map(|(inner, message)| (at + inner as usize, message)).collect()
-        }
-        _ => Vec::new(),
-    };
-    let mut saved = 0;
-    for (at, message) in Commands::new(&piece.body).map_while(Result::ok).flat_map(messages) {
-        if !MessageRecord::is_intact(&message.record) {
-            continue;
-        }
-        // The record is at the end of its command, and must keep its position in the log.
-        let end = at + message.record_at as usize + message.record.len();
-        let frame = context(replica, piece, at as u64);
-        replica.apply(frame, &piece.body.slice(at..end))?;
-        saved += 1;
-    }
-    Ok(saved)
 }
 
 /// The context of the next entry. Its body starts `at` bytes after the start of the piece's body.

@@ -2,8 +2,6 @@
 
 use thiserror::Error;
 
-use super::Kind;
-
 /// The error if bytes are not a command.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommandError {
@@ -41,12 +39,4 @@ pub enum CommandError {
         /// The command's length.
         bytes: usize,
     },
-}
-
-impl CommandError {
-    /// Whether the command is a step or a batch whose messages cannot be separated, and so cannot be counted.
-    pub fn hides_messages(&self) -> bool {
-        let CommandError::Malformed { kind } = self else { return false };
-        matches!(Kind::of(*kind), Some(Kind::AcknowledgeAndPublish | Kind::PublishAll))
-    }
 }

@@ -262,7 +262,9 @@ impl Copying {
         while let Some(found) = found.recv().await {
             match found {
                 Found::Message(message) => self.message(*message).await?,
-                Found::LostFrame { group, damage, messages } => self.lost.frame(group, &damage, messages),
+                Found::LostFrame { group, damage, messages, may_be_more } => {
+                    self.lost.frame(group, &damage, messages, may_be_more)
+                }
                 Found::LostTables { group } => self.lost.tables.push(group),
                 Found::LostGroup { group } => self.lost.group(group),
             }
@@ -413,9 +415,9 @@ impl AllLost {
         self.put(message.group, queue, offsets, damage);
     }
 
-    fn frame(&mut self, group: RaftGroupId, damage: &Damage, messages: Option<u32>) {
-        self.messages += u64::from(messages.unwrap_or(0));
-        self.has_uncounted |= messages.is_none();
+    fn frame(&mut self, group: RaftGroupId, damage: &Damage, messages: u32, may_be_more: bool) {
+        self.messages += u64::from(messages);
+        self.has_uncounted |= may_be_more;
         self.put(group, None, None, damage);
     }
 

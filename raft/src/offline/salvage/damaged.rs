@@ -1,0 +1,107 @@
+//! Saves the intact messages of a damaged frame.
+//!
+//! Only a record has a checksum of its own: the command around it may be wrong in any field. So a command only gives its message
+//! a place among the others, and only if it agrees with the record. Every other intact record is visited without a place.
+
+use std::ops::ControlFlow;
+
+use machine::catalog::Catalog;
+use machine::command::{Command, Commands, PublishCommand};
+use machine::hash::hash64;
+use machine::names::RaftGroupId;
+use machine::outcome::Outcome;
+use machine::request::Published;
+use machine::{MachineFailure, Replica};
+use store::commit_log::{Damage, Piece};
+use store::record::MessageRecord;
+
+use super::{Found, FoundVisitor, MessageState, Salvaged, context};
+
+/// Applies or visits each intact message of a damaged frame, as far as its commands can be separated. Then visits the loss.
+pub(super) fn save(
+    group: RaftGroupId,
+    catalog: &Catalog,
+    replica: &mut Replica,
+    (piece, damage): (&Piece, &Damage),
+    visit: &mut FoundVisitor<'_>,
+) -> Result<ControlFlow<()>, MachineFailure> {
+    if let Replica::Broker(machine) = replica {
+        machine.accept_all();
+    }
+    let messages = |(at, command)| match command {
+        Command::Publish(message) => vec![(at, message)],
+        Command::PublishAll(messages) | Command::AcknowledgeAndPublish { messages, .. } => {
+            messages.into_iter().map(|(inner, message)| (at + inner as usize, message)).collect()
+        }
+        _ => Vec::new(),
+    };
+    let mut saved = 0;
+    for (at, message) in Commands::new(&piece.body).map_while(Result::ok).flat_map(messages) {
+        let Ok(record) = MessageRecord::decode(&message.record) else { continue };
+        if agrees(catalog, &message, &record) && is_stored(replica, piece, at, &message)? {
+            saved += 1;
+            continue;
+        }
+        // The message comes before all others, so an older value of its key would replace it. It must count as lost.
+        let topic = catalog.topics.get(&record.topic);
+        saved += u32::from(!topic.is_some_and(|topic| topic.settings.is_compacted()));
+        if visit(without_place(group, piece, 0, record)).is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+    }
+    Ok(visit(lost_frame(group, piece, damage.clone(), saved)))
+}
+
+/// Whether a command stores its record in the topic that the record names, and as the same kind of message.
+fn agrees(catalog: &Catalog, command: &PublishCommand, record: &MessageRecord) -> bool {
+    let (queue, options) = (command.queue, &command.options);
+    let topic = catalog.topics.get(&record.topic);
+    topic.is_some_and(|topic| topic.id == queue.topic && (queue.number as usize) < topic.queues.len())
+        && options.due_ms == record.due_ms
+        && options.lite_hash == record.lite_topic.as_ref().map(|name| hash64(name.as_bytes()))
+        && (record.half || options.check_after_ms.is_none())
+}
+
+/// Applies the command that starts at byte `at` of the body. False if the state machine refuses it, or takes it for a repeat.
+fn is_stored(
+    replica: &mut Replica,
+    piece: &Piece,
+    at: usize,
+    command: &PublishCommand,
+) -> Result<bool, MachineFailure> {
+    // The record is at the end of its command, and must keep its position in the log.
+    let end = at + command.record_at as usize + command.record.len();
+    let frame = context(replica, piece, at as u64);
+    let applied = replica.apply(frame, &piece.body.slice(at..end))?;
+    Ok(matches!(applied.outcomes.as_slice(), [Outcome::Published(Published { duplicate: false, .. })]))
+}
+
+/// A message that no table lists. Its topic is the one in its record.
+pub(super) fn without_place(group: RaftGroupId, piece: &Piece, queue: u32, record: MessageRecord) -> Found {
+    Found::Message(Box::new(Salvaged {
+        group,
+        topic: record.topic.clone(),
+        queue,
+        offset: None,
+        stored_ms: piece.header.map(|header| header.log_time_ms),
+        state: MessageState::Unknown,
+        unacked_by: None,
+        record: Ok(record),
+    }))
+}
+
+/// The loss in a damaged frame, beside its `saved` messages. A batch is one command with many messages, and any command that
+/// cannot be read may be a batch.
+pub(super) fn lost_frame(group: RaftGroupId, piece: &Piece, damage: Damage, saved: u32) -> Found {
+    let Some(header) = piece.header else {
+        return Found::LostFrame { group, damage, messages: 0, may_be_more: true };
+    };
+    let (mut most, mut may_be_more) = (header.command_count, false);
+    for command in Commands::new(&piece.body) {
+        match command {
+            Ok((_, command)) => most += (command.into_records().len() as u32).saturating_sub(1),
+            Err(_) => may_be_more = true,
+        }
+    }
+    Found::LostFrame { group, damage, messages: most.saturating_sub(saved), may_be_more }
+}
