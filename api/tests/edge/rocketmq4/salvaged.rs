@@ -54,6 +54,42 @@ async fn no_salvaged_message_is_a_repeat_of_another_and_the_call_can_be_repeated
     assert_eq!(got[0].property("DUP_INFO"), got[0].number.to_string(), "its place is the new one");
 }
 
+#[tokio::test]
+async fn a_salvaged_retry_can_have_the_message_group_or_the_priority_of_its_original() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.expect("a connection");
+    let retry = |body: &'static str| MessageRecord {
+        message_id: body.into(),
+        due_ms: Some(1_000),
+        body: body.into(),
+        ..Default::default()
+    };
+    let records = [
+        MessageRecord { message_group: Some("m".into()), ..retry("ordered") },
+        MessageRecord { priority: Some(1), ..retry("urgent") },
+        MessageRecord { priority: Some(1), due_ms: None, ..retry("repaired") },
+    ];
+    for (name, is_stored) in [("%RETRY%g", true), ("jobs", false)] {
+        let topic = CreateTopicRequest {
+            name: name.into(),
+            r#type: TopicType::Mixed as i32,
+            queues: 1,
+            ..Default::default()
+        };
+        admin.create_topic(topic).await.unwrap();
+        for record in &records {
+            let message = SalvagedMessage { record: record.encode(), ..Default::default() };
+            let request = StoreSalvagedRequest { topic: name.into(), messages: vec![message] };
+            let answer = admin.store_salvaged(request).await;
+            assert_eq!(answer.is_ok(), is_stored, "{name} {record:?}: {answer:?}");
+        }
+    }
+    let got = client.pulls("g", "%RETRY%g", 0).await;
+    let bodies: Vec<_> = got.iter().map(|message| message.body.as_str()).collect();
+    assert_eq!(bodies, ["ordered", "urgent", "repaired"]);
+}
+
 async fn with_topic(server: &Server, kind: TopicType, compact: Option<bool>) -> AdminClient<Channel> {
     let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.expect("a connection");
     let topic = CreateTopicRequest {

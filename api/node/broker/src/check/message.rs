@@ -32,6 +32,12 @@ pub struct MessageLimits {
 /// # Errors
 /// The first limit that the message exceeds.
 pub fn message(message: &NewMessage, limits: MessageLimits) -> Result<MessageKind, Fault> {
+    within_limits(message, limits)?;
+    kind(&message.record)
+}
+
+/// Checks the body, the labels and the times of a message, but not whether they make one kind of message.
+pub(crate) fn within_limits(message: &NewMessage, limits: MessageLimits) -> Result<(), Fault> {
     let record = &message.record;
     let empty_body = limits.empty_body || message.rules != Rules::Proxy;
     body(record.body.len(), MessageLimits { empty_body, ..limits })?;
@@ -41,8 +47,7 @@ pub fn message(message: &NewMessage, limits: MessageLimits) -> Result<MessageKin
         Rules::Broker => properties_size(record, &message.reserved, BROKER_PROPERTIES_BYTES_MAX)?,
         Rules::Exported => labels_of_proxy(record).or_else(|_| labels_of_rocketmq_4(record))?,
     }
-    times(message, limits.max_delay)?;
-    kind(record)
+    times(message, limits.max_delay)
 }
 
 /// Checks the tag, the keys, the properties and the message group as RocketMQ's gRPC proxy does.

@@ -67,8 +67,10 @@ pub(crate) fn publish_all(messages: &mut [NewMessage], topic: &Topic, node: Acce
 /// The queue, the hashes and the options of a message.
 fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_ms: u64) -> Publish {
     let record = &message.record;
+    // Only a retry has both a delay and a message group, and it has left the order of that group.
+    let message_group = record.message_group.as_ref().filter(|_| record.due_ms.is_none());
     // A FIFO consumer group reads a lite topic in order, as it does a message group.
-    let order = record.lite_topic.as_ref().or(record.message_group.as_ref());
+    let order = record.lite_topic.as_ref().or(message_group);
     let order_hash = order.map_or(0, |name| hash64(name.as_bytes()));
     let tag_hash = record.tag.as_ref().map_or(0, |tag| hash64(tag.as_bytes()));
     let timer_key = timer_key_of(message, &topic.name).map(timer_hash);
@@ -118,7 +120,7 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
     if options.business_key.is_none() {
         options.business_key = message.copy_key.map(|hash| BusinessKey::within(hash, DEDUP_WINDOW_MS));
     }
-    if record.message_group.is_some() {
+    if message_group.is_some() {
         options.generation = topic.mapping.generation;
     }
     options.timer_key = timer_key.unwrap_or(0);

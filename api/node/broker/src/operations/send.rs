@@ -421,12 +421,26 @@ pub(super) fn check_writable(topic: &Topic) -> Result<(), Fault> {
     }
 }
 
+/// Whether a message can be a copy that [`Producer::store_copy`] has stored before. A copy has a delay of its own beside the
+/// message group or the priority of its original, so it is of no kind that a producer can send.
+fn is_stored_copy(message: &NewMessage, topic: &Topic) -> bool {
+    let record = &message.record;
+    message.was_accepted
+        && check::name::is_system_topic(&topic.name)
+        && !record.half
+        && record.lite_topic.is_none()
+}
+
 pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
     check_writable(topic)?;
     let limits = MessageLimits { empty_body: topic.settings.is_compacted(), ..limits(broker) };
     for message in messages {
-        let kind = check::message::message(message, limits)?;
-        check::message::fits(kind, topic.kind, &topic.name)?;
+        if is_stored_copy(message, topic) {
+            check::message::within_limits(message, limits)?;
+        } else {
+            let kind = check::message::message(message, limits)?;
+            check::message::fits(kind, topic.kind, &topic.name)?;
+        }
         check::compacted::message(&message.record, topic)?;
     }
     Ok(())
