@@ -188,9 +188,10 @@ texts! {
     NameText(String): "NAME", name;
 }
 
-/// A template with an unset variable leaves an empty text, which the broker would take for no setting.
+/// A template with an unset variable leaves an empty text, which the broker would take for no setting. Spaces are a name like any
+/// other: a topic can have such a setting, and its export must apply.
 fn name(text: &str) -> Result<String, String> {
-    match text.trim() {
+    match text {
         "" => Err("the value is empty: give one, or leave the key out".to_owned()),
         _ => Ok(text.to_owned()),
     }
@@ -399,6 +400,13 @@ mod tests {
             let error = parse(content).err().expect(content);
             assert!(error.contains(expected), "{content:?}: {error}");
         }
+    }
+
+    #[test]
+    fn a_name_of_spaces_is_not_empty() {
+        let topic = |content: &str| toml::from_str::<TopicEntry>(content).map(TopicEntry::topic);
+        assert_eq!(topic("dedup_property = ' '").unwrap().settings.dedup_property.as_deref(), Some(" "));
+        assert!(topic("dedup_property = ''").is_err());
     }
 
     #[test]
