@@ -28,6 +28,11 @@ fn set<T: Default + PartialEq>(setting: &mut Option<T>, change: Option<T>) {
     }
 }
 
+/// Milliseconds as seconds, for the text of a refusal. A rounded value could equal the limit that it exceeds.
+fn exact_seconds(ms: u64) -> String {
+    format!("{}.{:03}", ms / 1000, ms % 1000).trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
 /// Gives a setting the value `after`, if it has the value `before`.
 pub(crate) fn follow<T: Clone + PartialEq>(setting: &mut T, before: &T, after: &T) {
     if setting == before {
@@ -99,7 +104,7 @@ impl RetryPolicy {
                     return Err(errors::retry_levels(RETRY_LEVELS_MAX, count));
                 }
                 match levels.iter().find(|level| **level > RETRY_PAUSE_MS_MAX) {
-                    Some(level) => Err(errors::retry_pause(longest_s, level / 1000)),
+                    Some(level) => Err(errors::retry_pause(longest_s, exact_seconds(*level))),
                     None => Ok(()),
                 }
             }
@@ -260,6 +265,17 @@ impl GroupSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_names_the_exact_value() {
+        for (ms, end) in [(600_001, "not 600.001 s"), (700_000, "not 700 s"), (500, "not 0.5 s")] {
+            let settings = TopicSettings { dedup_window_ms: Some(ms), ..TopicSettings::default() };
+            let text = settings.value_problems()[0].to_string();
+            assert!(text.ends_with(end), "{text}");
+        }
+        let text = RetryPolicy::Levels(vec![RETRY_PAUSE_MS_MAX + 1]).check().unwrap_err().to_string();
+        assert!(text.ends_with(".001 s"), "{text}");
+    }
 
     #[test]
     fn pauses_grow_with_the_attempt() {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use errors::ErrorText;
 use serde::{Deserialize, Serialize};
 
-use super::{follow, set};
+use super::{exact_seconds, follow, set};
 use crate::features::FeatureLevel;
 use crate::limits::{DEDUP_WINDOW_MS, DEDUP_WINDOW_MS_MIN, LITE_IDLE_MS_MIN};
 
@@ -115,7 +115,7 @@ impl TopicSettings {
             problems.push(errors::dedup_window(
                 DEDUP_WINDOW_MS_MIN / 1000,
                 DEDUP_WINDOW_MS / 1000,
-                window_ms / 1000,
+                exact_seconds(window_ms),
             ));
         }
         if let Some(idle_ms @ 1..) = self.lite_idle_ms
