@@ -23,6 +23,8 @@ use crate::group::rejoin::{self, Leadership};
 
 /// The file with the difference, in words. The directory of the same name in the data directory has the kept replicas.
 const MARKER: &str = "diverged";
+/// The directory of kept replicas inside a replica's directory that is a file system of its own.
+pub(crate) const KEPT_INSIDE: &str = "diverged.kept";
 
 /// A hash of a frame's header, which has its position, its log time and a checksum. 0 for a frame that is in no log yet.
 pub(crate) fn frame_hash(frame: &Frame) -> u64 {
@@ -133,16 +135,60 @@ pub fn clear(dir: &Path) -> io::Result<()> {
 /// Moves the old data of a repaired replica out of the way for good, if it had a history of its own. Damaged data is deleted
 /// when the replica is complete again, but no peer has these entries. Returns a directory that `log salvage` can read.
 pub(crate) fn keep_after_repair(data: &Path, dir: &Path) -> io::Result<Option<PathBuf>> {
+    keep_by(data, dir, |from, to| fs::rename(from, to))
+}
+
+/// `groups` and the replica's directory can be file systems of their own, and the one above may be too small for a copy. So the
+/// old data stays on its file system, in the outermost place there: a salvage needs `meta` beside the broker groups.
+fn keep_by(
+    data: &Path,
+    dir: &Path,
+    rename: impl Fn(&Path, &Path) -> io::Result<()>,
+) -> io::Result<Option<PathBuf>> {
     let (old, Some(group)) = (dir.join(rejoin::DAMAGED), dir.file_name()) else { return Ok(None) };
     if noted(dir).is_none() || !old.exists() {
         return Ok(None);
     }
-    let places = (1u32..).map(|number| data.join(MARKER).join(number.to_string()));
-    let kept = places.into_iter().find(|place| !place.join("groups").join(group).exists());
-    let kept = kept.expect("a free number");
-    let groups = kept.join("groups");
-    fs::create_dir_all(&groups)?;
-    fs::rename(old, groups.join(group))?;
-    groups.ancestors().take(4).try_for_each(|made| File::open(made)?.sync_all())?;
-    clear(dir).map(|()| Some(kept))
+    for root in [data.join(MARKER), dir.with_file_name(MARKER), dir.join(KEPT_INSIDE)] {
+        let mut places = (1u32..).map(|number| root.join(number.to_string()));
+        let kept = places.find(|place| !place.join("groups").join(group).exists()).expect("a free number");
+        let groups = kept.join("groups");
+        fs::create_dir_all(&groups)?;
+        match rename(&old, &groups.join(group)) {
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                // This removes only empty directories, which an operator would take for the kept data.
+                let _ = groups.ancestors().take(3).try_for_each(fs::remove_dir);
+                continue;
+            }
+            renamed => renamed?,
+        }
+        groups.ancestors().take(4).try_for_each(|made| File::open(made)?.sync_all())?;
+        return clear(dir).map(|()| Some(kept));
+    }
+    Err(io::ErrorKind::CrossesDevices.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_history_is_kept_on_its_own_file_system() {
+        for (mount, place) in
+            [("", "diverged/1"), ("groups", "groups/diverged/1"), ("groups/g1", "groups/g1/diverged.kept/1")]
+        {
+            let data = tempfile::tempdir().expect("a directory");
+            let data = data.path();
+            let dir = data.join("groups/g1");
+            fs::create_dir_all(dir.join("damaged/log")).expect("made");
+            note(&dir, "its log differs").expect("noted");
+            let kept = keep_by(data, &dir, |from, to| match to.starts_with(data.join(mount)) {
+                true => fs::rename(from, to),
+                false => Err(io::ErrorKind::CrossesDevices.into()),
+            });
+            assert_eq!(kept.expect("kept"), Some(data.join(place)));
+            assert!(data.join(place).join("groups/g1/log").exists() && noted(&dir).is_none());
+            assert_eq!(data.join(MARKER).exists(), mount.is_empty(), "an empty directory is left");
+        }
+    }
 }

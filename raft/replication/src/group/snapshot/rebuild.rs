@@ -16,7 +16,7 @@ use store::disk::{Disk, LOST_AND_FOUND};
 use store::position::LogPosition;
 use store::saved_vote::SavedVote;
 
-use crate::group::rejoin;
+use crate::group::{history, rejoin};
 
 const MARKER: &str = "rebuilding";
 const MARKER_UNFINISHED: &str = "rebuilding.unfinished";
@@ -112,7 +112,7 @@ pub(crate) fn start_over<E>(
         let path: PathBuf = entry?.path();
         match path.is_dir() {
             // The directory is a file system of its own.
-            true if path.ends_with(LOST_AND_FOUND) => {}
+            true if path.ends_with(LOST_AND_FOUND) || path.ends_with(history::KEPT_INSIDE) => {}
             // Until the replica is complete, its old data may be the only copy of an entry.
             true if rejoin::is_noted(dir) => rejoin::set_aside_data(dir, &path)?,
             true => fs::remove_dir_all(&path)?,
@@ -201,6 +201,7 @@ mod tests {
         make().expect("a log").close();
         fs::create_dir(dir.join("tables")).expect("made");
         fs::create_dir(dir.join(LOST_AND_FOUND)).expect("made");
+        fs::create_dir(dir.join(history::KEPT_INSIDE)).expect("made");
         fs::write(dir.join("tables/CURRENT"), "rows").expect("written");
         let had = fs::read(dir.join("log/00000000000000000000.log")).expect("a segment");
         let saved_vote = Some(SavedVote { term: 7, node: 3, committed: true });
@@ -211,6 +212,7 @@ mod tests {
         assert!(kept == had, "the log has changed: {} bytes", kept.len());
         assert!(dir.join("damaged/tables/CURRENT").exists() && !dir.join("tables").exists());
         assert!(dir.join(LOST_AND_FOUND).exists(), "deleted a directory of the file system");
+        assert!(dir.join(history::KEPT_INSIDE).exists(), "moved the history of an earlier repair");
         let log = make().expect("an empty log");
         assert_eq!((log.saved_vote(), log.pointers().last), (saved_vote, None));
     }
