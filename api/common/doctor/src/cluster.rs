@@ -265,6 +265,7 @@ mod tests {
             durable_index: 100,
             last_term: 1,
             in_doubt: false,
+            first_index: 0,
             term: 1,
         }
     }

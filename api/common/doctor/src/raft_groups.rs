@@ -140,7 +140,9 @@ fn voters(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<F
 }
 
 fn replicas(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<Finding>) {
-    let mut behind = 0;
+    let (mut behind, found_before) = (0, found.len());
+    let leader = group.replicas.iter().find(|replica| replica.node == group.leader);
+    let log_start = leader.map_or(0, |leader| leader.first_index);
     for replica in &group.replicas {
         let of = status.nodes.iter().find(|node| node.id == replica.node);
         let place = format!("{} of {}", group.name, of.map_or(replica.node.to_string(), name));
@@ -155,7 +157,18 @@ fn replicas(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec
         }
         let lag = group.committed.saturating_sub(replica.applied_index);
         behind = behind.max(lag);
-        if lag >= LAG_WARN {
+        // A failed installation leaves the snapshot's entries in the replica's log, so only the applied index shows it.
+        if replica.applied_index.saturating_add(1) < log_start {
+            let what = LocalizedText::new(
+                "replica_needs_snapshot",
+                "it is {entries} entries behind, and needs a snapshot to catch up",
+            );
+            let advice = LocalizedText::new(
+                "look_at_snapshot",
+                "the leader sends one automatically. If this warning stays, search the logs of both nodes for `snapshot`",
+            );
+            found.push(Finding::new(Level::Warn, "replication", place, what.with("entries", lag), advice));
+        } else if lag >= LAG_WARN {
             let advice = LocalizedText::new(
                 "look_at_replica",
                 "check its disk and network; it catches up automatically if they are fast enough",
@@ -166,7 +179,7 @@ fn replicas(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec
         }
     }
     // Only a leader knows how far the log is committed.
-    if behind < LAG_WARN && group.leader != 0 {
+    if found.len() == found_before && group.leader != 0 {
         let what = LocalizedText::new("replicas_level", "no replica is more than {entries} entries behind")
             .with("entries", behind);
         found.push(Finding::ok("replication", &group.name, what));
@@ -217,5 +230,25 @@ mod tests {
         };
         assert!(advice(1).starts_with("add nodes"), "{}", advice(1));
         assert!(advice(2).contains("cluster add-voter NODE --group"), "{}", advice(2));
+    }
+
+    #[test]
+    fn a_small_lag_is_a_warning_only_before_the_start_of_the_leaders_log() {
+        let levels = |first_index: u64, applied_index: u64| {
+            let leader = Replica { node: 1, first_index, applied_index: 900, ..Default::default() };
+            let follower = Replica { node: 2, last_index: 900, applied_index, ..Default::default() };
+            let group = BrokerGroup {
+                leader: 1,
+                committed: 900,
+                replicas: vec![leader, follower],
+                ..Default::default()
+            };
+            let mut found = Vec::new();
+            replicas(&ClusterStatusResponse::default(), &group, &mut found);
+            found.iter().map(|finding| finding.level).collect::<Vec<_>>()
+        };
+        assert_eq!(levels(100, 98), [Level::Warn]);
+        assert_eq!(levels(100, 99), [Level::Ok], "the leader has the next entry");
+        assert_eq!(levels(0, 0), [Level::Ok], "nothing is purged, or the node is too old to report it");
     }
 }

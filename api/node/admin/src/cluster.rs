@@ -115,6 +115,7 @@ fn wire_group(status: &GroupStatus) -> BrokerGroup {
         durable_index: replica.durable_index,
         last_term: replica.last_term,
         in_doubt: replica.in_doubt,
+        first_index: replica.first_index,
     };
     BrokerGroup {
         name: status.group.to_string(),

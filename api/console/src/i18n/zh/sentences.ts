@@ -68,6 +68,8 @@ const sentences: Readonly<Record<string, string>> = {
   replica_rebuilt: "正在重建，完成之前没有投票权",
   keep_others: "在重建完成之前，请保持其余节点运行",
   replica_behind: "落后 {entries} 条日志",
+  replica_needs_snapshot: "落后 {entries} 条日志，需要快照才能追上",
+  look_at_snapshot: "Leader 会自动发送快照。若此警告持续存在，请在两个节点的日志中搜索 `snapshot`",
   look_at_replica: "检查其磁盘与网络；若速度足够，它会自行追上",
   order_kept: "FIFO 主题的所有消费组均按顺序接收消息",
   order_lost: "它接收 FIFO 主题 {topic} 的消息时不保证顺序",
