@@ -17,7 +17,7 @@ use thiserror::Error;
 use crate::data_lock::DataLock;
 use crate::group::damage::damage;
 use crate::group::snapshot::rebuild;
-use crate::group::sole_voter::SoleVoter;
+use crate::group::sole_voter::{SoleVoter, is_only_voter};
 use crate::group::{history, rejoin};
 use crate::membership::identity::Identity;
 use crate::membership::runs;
@@ -105,7 +105,7 @@ pub struct Found {
     pub damage: Option<String>,
     /// Whether a repair has already been requested: the replica starts again with nothing but its vote.
     pub rejoins: bool,
-    /// Whether no other node has a replica of the group. Then it cannot be rebuilt.
+    /// Whether no other node has a replica of the group, or a vote in it. Then it cannot be rebuilt.
     pub is_only: bool,
 }
 
@@ -175,7 +175,10 @@ impl Repair {
             },
             Err(error) => Some(error.to_string()),
         };
-        Found { group, damage, rejoins, is_only: self.only_here.contains(&group) }
+        // A replica with two histories has met another leader, whatever its own log says.
+        let is_only = self.only_here.contains(&group)
+            || (history::noted(&dir).is_none() && is_only_voter(Arc::new(RealDisk), &dir, self.node));
+        Found { group, damage, rejoins, is_only }
     }
 
     /// Checks that other nodes may have the data of these groups.

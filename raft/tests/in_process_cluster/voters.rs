@@ -213,7 +213,10 @@ async fn the_last_of_two_voters_can_continue_when_the_other_one_has_lost_its_dis
     let repair = unlocked(|| Repair::begin(&data, NodeId(2))).await.expect("the node does not run");
     let nothing = unlocked(|| repair.continue_without(NodeId(3))).await;
     assert_eq!(nothing.expect("no error"), [], "node 3 has no vote");
+    let is_only = || [RaftGroupId::META, GROUP].map(|group| repair.look(group, |_| ()).is_only);
+    assert_eq!(is_only(), [false, false]);
     assert_eq!(repair.continue_without(NodeId(1)).expect("changed"), [RaftGroupId::META, GROUP]);
+    assert_eq!(is_only(), [true, true], "a repair would discard the replica of the only voter");
     assert_eq!(repair.continue_without(NodeId(1)).expect("again"), [], "a repeated change had an effect");
     drop(repair);
     cluster.start_node(2).await;

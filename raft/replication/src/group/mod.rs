@@ -123,14 +123,22 @@ pub struct GroupSetup {
     pub known: watch::Receiver<Arc<Catalog>>,
 }
 
+/// A question whose answer can change while a replica runs.
+type Question = Box<dyn Fn() -> bool + Send + Sync>;
+
 impl GroupSetup {
-    fn faults(&self, dir: &Path) -> Faults {
+    fn dir(&self) -> PathBuf {
+        self.data.join("groups").join(self.id.to_string())
+    }
+
+    fn faults(&self, dir: &Path, is_only_voter: Arc<OnceLock<Question>>) -> Faults {
+        let is_only_holder = self.is_only_holder();
         Faults {
             group: self.id,
             node: self.node,
             data: self.data.clone(),
             dir: dir.to_owned(),
-            is_sole: self.is_sole(),
+            is_sole: Box::new(move || is_only_holder() || is_only_voter.get().is_some_and(|ask| ask())),
             failure: self.failure.clone(),
             met: OnceLock::new(),
         }
@@ -138,7 +146,7 @@ impl GroupSetup {
 
     /// Returns a function that tells whether no other node has a replica of the Raft group at that moment. Nodes join
     /// and leave.
-    fn is_sole(&self) -> Box<dyn Fn() -> bool + Send + Sync> {
+    fn is_only_holder(&self) -> Question {
         let (group, node) = (self.id, self.node);
         let (peers, known) = (self.peers.clone(), self.known.clone());
         Box::new(move || match known.latest().placements.get(&group) {
@@ -194,11 +202,13 @@ impl Group {
     /// If the log or the tables are damaged, belong to another node, or do not fit together.
     #[inline(never)]
     pub fn open(setup: GroupSetup) -> BoxFuture<'static, Result<Group, GroupOpenError>> {
-        let (group, node, data, is_sole) = (setup.id, setup.node, setup.data.clone(), setup.is_sole());
+        let (group, node, data, disk) = (setup.id, setup.node, setup.data.clone(), setup.disk.clone());
+        let (dir, is_only_holder) = (setup.dir(), setup.is_only_holder());
         Box::pin(async move {
             let opened = Group::open_replica(setup).await;
             opened.map_err(|fault| {
-                let remedy = Remedy { group, node, data, is_sole: is_sole() };
+                let is_sole = is_only_holder() || sole_voter::is_only_voter(disk, &dir, node);
+                let remedy = Remedy { group, node, data, is_sole };
                 GroupOpenError { fault: Box::new(fault), remedy }
             })
         })
@@ -206,7 +216,7 @@ impl Group {
 
     async fn open_replica(setup: GroupSetup) -> Result<Group, OpenFault> {
         let id = setup.id;
-        let dir = setup.data.join("groups").join(id.to_string());
+        let dir = setup.dir();
         let has_started_over = prepare(&setup, &dir)?;
         let log = open_log(&setup, &dir.join("log"))?;
         let snapshots = |source| OpenFault::Snapshots { group: id, source };
@@ -226,7 +236,8 @@ impl Group {
         }
         let failure = setup.failure.clone();
         log.on_failure(Box::new(move |reason| failure.tell(format!("the log of {id} failed: {reason}"))));
-        let faults = Arc::new(setup.faults(&dir));
+        let is_only_voter = Arc::<OnceLock<Question>>::default();
+        let faults = Arc::new(setup.faults(&dir, is_only_voter.clone()));
         let of_log = faults.clone();
         log.on_disk_fault(Box::new(move |error| of_log.tell(error)));
         faults.watch(replica.tables());
@@ -277,6 +288,13 @@ impl Group {
                 None => OpenFault::Consensus { group: id, reason: error.to_string() },
             },
         )?;
+        let (metrics, node, own_dir) = (raft.server_metrics(), setup.node.0, dir.clone());
+        let _ = is_only_voter.set(Box::new(move || {
+            // Cloned, because a borrow blocks Raft.
+            let membership = metrics.borrow_watched().membership_config.clone();
+            let voters: Vec<u64> = membership.membership().voter_ids().collect();
+            voters == [node] && !sole_voter::is_incomplete(&own_dir)
+        }));
         let first_term = raft.metrics().borrow_watched().current_term;
         counters.opened(first_term);
         let _ = acknowledged.raft.set(raft.clone());

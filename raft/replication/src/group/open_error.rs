@@ -20,7 +20,7 @@ pub struct Remedy {
     pub node: NodeId,
     /// Its data directory.
     pub data: PathBuf,
-    /// Whether no other node has a replica of the Raft group.
+    /// Whether no other node has a replica of the Raft group, or a vote in it. Then the replica cannot be rebuilt.
     pub is_sole: bool,
 }
 
@@ -32,7 +32,7 @@ impl fmt::Display for Remedy {
             true => write!(
                 f,
                 "`ledgermq log salvage {data} --to messages.jsonl` on this machine copies every message that can be read, \
-                 and lists the lost ones: no other node has the data of {group}"
+                 and lists the lost ones: no other voter has the data of {group}"
             ),
             false => write!(
                 f,

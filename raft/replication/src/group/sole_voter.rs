@@ -10,16 +10,19 @@
 //! [`SoleVoter::by_force`] is for more voters. Another one may have had committed entries that this one lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use machine::Replica;
 use machine::names::{NodeId, RaftGroupId};
-use store::commit_log::{CommitLog, Frame, FrameKind, LogFailure, LogOptions, SavedVote, read_vote};
+use store::commit_log::{CommitLog, Frame, FrameKind, LogFailure, LogOptions, Remains, SavedVote, read_vote};
 use store::disk::{Disk, RealDisk};
 use store::limits::SEGMENT_BYTES_MIN;
-use store::snapshot::SnapshotDirs;
+use store::snapshot::{SnapshotDirs, tables_in};
+use store::tables::GroupTables;
+use store::tables::applied::{Applied, Membership as AppliedMembership};
 
 use crate::group::consensus::membership::{decode, encode};
 use crate::group::consensus::types::Membership;
@@ -45,6 +48,35 @@ pub struct SoleVoter {
 pub fn is_incomplete(dir: &Path) -> bool {
     let has_lost = rejoin::Loss::noted(dir).is_some_and(|loss| !loss.is_doubt());
     has_lost || !matches!(rebuild::noted(dir), Ok(None))
+}
+
+/// Whether `node` is the only voter, according to the readable parts of its replica in `dir`, which must not be open. Such a
+/// replica cannot be rebuilt: without its vote, no leader is elected that could send the data.
+pub fn is_only_voter(disk: Arc<dyn Disk>, dir: &Path, node: NodeId) -> bool {
+    // An incomplete replica may have only earlier memberships.
+    if is_incomplete(dir) {
+        return false;
+    }
+    let stored = tables_in(dir).unwrap_or_default().iter().find_map(|path| {
+        let tables = GroupTables::open_read_only(path).ok()?;
+        Some((Applied::get(&tables).ok()??.entry.index, AppliedMembership::get(&tables).ok()??.bytes))
+    });
+    let (applied, mut last) = stored.unwrap_or_default();
+    let walked = Remains::open(disk, &dir.join("log")).and_then(|mut log| {
+        log.walk(applied, &mut |piece| {
+            let is_membership = piece
+                .header
+                .is_some_and(|header| header.kind == FrameKind::Membership && header.index >= applied);
+            if is_membership && piece.damage.is_none() {
+                last = piece.body.to_vec();
+            }
+            ControlFlow::Continue(())
+        })
+    });
+    if let Err(error) = walked {
+        tracing::debug!(%error, "cannot search the log for later voters");
+    }
+    voters_of(&last, node).is_ok_and(|voters| voters == [node])
 }
 
 /// The voters of an encoded membership.

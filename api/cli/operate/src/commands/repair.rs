@@ -67,14 +67,27 @@ impl RepairArgs {
         if chosen.is_empty() && !found.iter().any(|found| found.rejoins) {
             let damaged: Vec<RaftGroupId> =
                 found.iter().filter(is_damaged).map(|found| found.group).collect();
-            if !damaged.is_empty() {
+            if let Some(group) = damaged.first() {
                 repair.check_others(&damaged).map_err(failure)?;
+                return Err(Failure::Failed(format!(
+                    "node {node} is the only voter of {group}, so no leader can rebuild its replica. Nothing was changed. \
+                     `ledgermq log salvage {} --to messages.jsonl` copies every message that can be read, and lists the \
+                     lost ones",
+                    data.display()
+                )));
             }
             let text = format!("no damage in {}: nothing was done.", data.display());
             return Err(Failure::Nothing(text).advise("Use --group GROUP to rebuild a replica anyway"));
         }
         if !chosen.is_empty() {
             repair.check_others(&chosen).map_err(failure)?;
+            // No refusal: this directory does not show a recovery from another node.
+            for only in found.iter().filter(|found| found.is_only && chosen.contains(&found.group)) {
+                tracing::warn!(
+                    "node {node} is the only voter of {}: the rebuild cannot end unless another node has recovered that group",
+                    only.group
+                );
+            }
             let names: Vec<String> = chosen.iter().map(ToString::to_string).collect();
             let question = format!(
                 "Discard the replicas of {} on node {node}, and rebuild them from the other nodes?",
@@ -141,7 +154,7 @@ fn text(node: NodeId, found: &[Found], rebuilt: impl Fn(&Found) -> bool) -> Stri
         .map(|found| {
             let state = match rebuilt(found) {
                 true => "rebuilt at the next start",
-                false if found.damage.is_some() => "kept: no other node has one",
+                false if found.damage.is_some() => "kept: no other voter has one",
                 false => "kept",
             };
             let damage = found.damage.clone().unwrap_or_else(|| "-".to_owned());
