@@ -7,6 +7,7 @@ use std::sync::Arc;
 use shares::{Addresses, Count, Pool};
 
 use crate::limits::{CONNECTIONS_MAX, OVERDRAFT_TIMES, PASSING_BYTES_MAX, SHARE_PERCENT, STORED_BYTES_MAX};
+use crate::throttle::Throttle;
 
 /// A limited resource.
 #[derive(Clone, Copy, Debug)]
@@ -21,12 +22,27 @@ pub enum Resource {
     Answers,
 }
 
+impl Resource {
+    /// The warning when the limit is reached. The listener reports a refused connection together with its other refusals.
+    fn warning(self) -> Option<&'static str> {
+        match self {
+            Resource::Connections => None,
+            Resource::Stored => Some(
+                "too many bytes of unanswered requests: further requests cannot be repeated if their node fails",
+            ),
+            Resource::Requests => Some("too many bytes of large requests: further large requests wait"),
+            Resource::Answers => Some("too many bytes of large answers: further large answers wait"),
+        }
+    }
+}
+
 /// The limit of each [`Resource`].
 const BOUNDS: [usize; 4] = [CONNECTIONS_MAX, STORED_BYTES_MAX, PASSING_BYTES_MAX, PASSING_BYTES_MAX];
 
 /// The resources of all addresses.
 pub struct Rooms {
     pools: Arc<[Pool; BOUNDS.len()]>,
+    warnings: Arc<[Throttle; BOUNDS.len()]>,
     addresses: Addresses<[Count; BOUNDS.len()]>,
 }
 
@@ -40,13 +56,18 @@ impl Rooms {
     fn new(bounds: [usize; BOUNDS.len()]) -> Rooms {
         Rooms {
             pools: Arc::new(bounds.map(|bound| Pool::new(bound, SHARE_PERCENT).lent(OVERDRAFT_TIMES))),
+            warnings: Arc::default(),
             addresses: Addresses::new(CONNECTIONS_MAX, |_| false),
         }
     }
 
     /// The room of an address.
     pub fn of(&self, address: IpAddr) -> Room {
-        Room { pools: self.pools.clone(), counts: self.addresses.of(address) }
+        Room {
+            pools: self.pools.clone(),
+            warnings: self.warnings.clone(),
+            counts: self.addresses.of(address),
+        }
     }
 }
 
@@ -54,6 +75,7 @@ impl Rooms {
 #[derive(Clone, Debug)]
 pub struct Room {
     pools: Arc<[Pool; BOUNDS.len()]>,
+    warnings: Arc<[Throttle; BOUNDS.len()]>,
     counts: Arc<[Count; BOUNDS.len()]>,
 }
 
@@ -64,14 +86,23 @@ impl Room {
         Rooms::new([bound; BOUNDS.len()]).of([127, 0, 0, 1].into())
     }
 
-    /// Counts an amount, if it has room.
+    /// Counts an amount, if it has room. Otherwise the log says which limit is reached.
     pub fn take(&self, what: Resource, amount: usize) -> Option<Counted> {
         let is_taken = self.pools[what as usize].take(&self.counts[what as usize], amount);
+        if !is_taken
+            && let Some(warning) = what.warning()
+            && self.warnings[what as usize].admits()
+        {
+            tracing::warn!("{warning}. Spread the clients over more gateways");
+        }
         is_taken.then(|| Counted { room: self.clone(), what, amount })
     }
 
     /// Counts an amount, once it has room.
     pub async fn until_taken(&self, what: Resource, amount: usize) -> Counted {
+        if let Some(counted) = self.take(what, amount) {
+            return counted;
+        }
         self.pools[what as usize].until_taken(&self.counts[what as usize], amount).await;
         Counted { room: self.clone(), what, amount }
     }
@@ -110,6 +141,20 @@ mod tests {
             assert!(take(4, 1).is_none(), "{what:?}");
             drop(held);
             assert!(take(4, bound).is_some(), "{what:?}");
+        }
+    }
+
+    #[test]
+    fn each_limit_of_bytes_warns_when_it_is_reached() {
+        let room = Room::of_size(1);
+        for what in [Resource::Stored, Resource::Requests, Resource::Answers] {
+            let _held = room.take(what, 1).unwrap();
+            assert!(!room.warnings[what as usize].has_admitted(), "{what:?}");
+            match what {
+                Resource::Stored => assert!(room.take(what, 1).is_none()),
+                _ => assert!(futures::FutureExt::now_or_never(room.until_taken(what, 1)).is_none()),
+            }
+            assert!(room.warnings[what as usize].has_admitted(), "{what:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::limits;
 
 /// When the log last had one kind of warning.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Throttle(Mutex<Option<Instant>>);
 
 impl Throttle {
@@ -19,5 +19,11 @@ impl Throttle {
             *last = Some(Instant::now());
         }
         is_due
+    }
+
+    /// Whether the warning was ever logged.
+    #[cfg(test)]
+    pub fn has_admitted(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 }
