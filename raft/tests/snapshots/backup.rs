@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use machine::catalog::NodeInfo;
+use machine::features::FeatureLevel;
 use machine::names::{ClusterId, NodeId, RaftGroupId};
 use raft::node::{CopyError, LogRange, Node, NodeOptions, ReplicaCopy};
 use raft::restore::{Restore, RestoreError, RestoreTarget, has_node};
@@ -100,7 +101,7 @@ fn make(restore: &Restore, copied: &Copied) -> Result<(), RestoreError> {
         group.file_part(name, 0, first)?;
         group.file_part(name, first.len() as u64, second)?;
     }
-    group.finish(&copied.meta)
+    group.finish(&copied.meta, FeatureLevel::NEWEST)
 }
 
 fn restore_all(cluster: &Cluster, copies: &[Copied]) {

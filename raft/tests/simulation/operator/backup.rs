@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use machine::request::RequestError;
 use raft::node::{ClusterStatus, CopyError, LogRange, Node, NodeOptions};
@@ -110,7 +111,7 @@ impl Backup {
                 let mut group = seed.data().group(copy.group, copy.range.behind, copy.range.at)?;
                 group.log_bytes(&copy.log)?;
                 copy.files.iter().try_for_each(|(name, bytes)| group.file_part(name, 0, bytes))?;
-                group.finish(&copy.snapshot)?;
+                group.finish(&copy.snapshot, FeatureLevel::NEWEST)?;
             }
             seed.complete(&self.name, &self.groups.iter().map(|copy| copy.group).collect())?;
         }
