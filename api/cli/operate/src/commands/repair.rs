@@ -72,7 +72,8 @@ impl RepairArgs {
                 return Err(Failure::Failed(format!(
                     "node {node} is the only voter of {group}, so no leader can rebuild its replica. Nothing was changed. \
                      `ledgermq log salvage {} --to messages.jsonl` copies every message that can be read, and lists the \
-                     lost ones",
+                     lost ones. If `ledgermq cluster status` shows another node as the leader of {group}, repeat this command \
+                     with --group {group}",
                     data.display()
                 )));
             }
