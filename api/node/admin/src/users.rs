@@ -6,6 +6,7 @@ use broker::access::permission::RequiredPermission;
 use broker::{Administrator, Broker, Caller, Fault, check, resolve};
 use credentials::secret;
 use credentials::secrets_key::SecretsKey;
+use grpc::convert::status::ToStatus;
 use machine::AccessAction;
 use machine::access::{Action, Asked, Decision, Effect, Kind, Pattern, Resource, Role, Rule, Target, User};
 use machine::limits::RULES_PER_USER_MAX;
@@ -105,14 +106,20 @@ pub(super) fn list(
 /// Checks rules that a request sets one by one. No change is undone, so a refusal must come before the first change.
 ///
 /// # Errors
-/// If the user is missing, a rule is invalid, or the user has no room for all rules.
+/// If the caller is no longer an administrator, the user is missing, a rule is invalid, or the user has no room for all rules.
 pub async fn check_rules(
     broker: &Administrator<'_>,
+    caller: &Caller,
     user: &str,
     rules: &[AccessRule],
     deadline: Instant,
-) -> Result<(), Fault> {
-    resolve::confirm_catalog(broker.node, deadline).await?;
+) -> Result<(), tonic::Status> {
+    let confirmed = confirm_admin(broker, caller, deadline).await;
+    confirmed.and_then(|()| rules_fit(broker, user, rules)).map_err(|fault| fault.grpc())
+}
+
+/// Checks that the user exists, and has room for these rules, and that each rule is valid.
+fn rules_fit(broker: &Administrator<'_>, user: &str, rules: &[AccessRule]) -> Result<(), Fault> {
     let mut held = known(broker, user)?.rules;
     for wire in rules {
         let new = rule(wire)?;

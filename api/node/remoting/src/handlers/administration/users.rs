@@ -10,7 +10,7 @@ use proto::admin::{
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use super::{Call, fastjson};
 use crate::commands::{Refusal, Reply, consumers};
@@ -249,9 +249,7 @@ pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     let asked: AclInfo = consumers::read(call.body)?;
     let rules: Vec<AccessRule> =
         asked.policies.into_iter().flat_map(|policy| policy.entries).map(Entry::rule).collect();
-    admin::check_rules(call.broker(), user, &rules, call.deadline)
-        .await
-        .map_err(|fault| Status::invalid_argument(fault.to_string()))?;
+    admin::check_rules(call.broker(), call.caller, user, &rules, call.deadline).await?;
     for rule in rules {
         let rule = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
         call.service().set_rule(call.request(rule)).await?;
