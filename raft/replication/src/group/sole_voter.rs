@@ -64,19 +64,17 @@ pub fn is_only_voter(disk: Arc<dyn Disk>, dir: &Path, node: NodeId) -> bool {
     let (applied, mut last) = stored.unwrap_or_default();
     let walked = Remains::open(disk, &dir.join("log")).and_then(|mut log| {
         log.walk(applied, &mut |piece| {
-            let is_membership = piece
+            let may_be_membership = piece
                 .header
-                .is_some_and(|header| header.kind == FrameKind::Membership && header.index >= applied);
-            if is_membership && piece.damage.is_none() {
-                last = piece.body.to_vec();
+                .is_none_or(|header| header.kind == FrameKind::Membership && header.index >= applied);
+            if may_be_membership {
+                // Damage can hide further voters. Then the voters are unknown, and a repair must stay possible.
+                last = if piece.damage.is_none() { piece.body.to_vec() } else { Vec::new() };
             }
             ControlFlow::Continue(())
         })
     });
-    if let Err(error) = walked {
-        tracing::debug!(%error, "cannot search the log for later voters");
-    }
-    voters_of(&last, node).is_ok_and(|voters| voters == [node])
+    walked.is_ok() && voters_of(&last, node).is_ok_and(|voters| voters == [node])
 }
 
 /// The voters of an encoded membership.
