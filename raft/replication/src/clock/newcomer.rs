@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use super::{Jump, Jumps, LogClock, Reading, SKEW_MAX_MS};
+use super::{Jump, LogClock, Reading, SKEW_MAX_MS};
 use crate::limits::JUMP_LEARNED_FOR;
 use crate::platform;
 
