@@ -79,7 +79,7 @@ impl Consumer<'_> {
     /// Finds the consumer group, or creates it: see [`resolve::consumer`].
     pub async fn group(&self, fifo: bool, deadline: Instant) -> Result<ConsumerGroup, Fault> {
         let Client { broker, caller, .. } = self.client;
-        if let Some(group) = broker.node.catalog().consumers.get(&*self.group) {
+        if let Some(group) = broker.node.catalog().consumers.get(&self.group) {
             return Ok(group.clone());
         }
         resolve::consumer(broker, caller, &self.group, fifo || self.needs_order(), deadline).await
