@@ -21,8 +21,10 @@ use crate::latest::Latest;
 use crate::membership::Membership;
 use crate::membership::join::is_caught_up;
 use crate::membership::moves::is_moving;
+use crate::membership::voters::keeps_quorum;
 use crate::reports::status::{ClusterStatus, GroupStatus, NodeStatus};
 use crate::routing::cluster::located;
+use crate::routing::route::invalid;
 use crate::space::DiskLevel;
 
 /// Timeout of one change of the voters. A learner that needs longer for its vote does not get it.
@@ -57,11 +59,11 @@ impl Membership {
         let mut groups: Vec<&GroupStatus> = status.groups.iter().filter(has_replica).collect();
         // Votes need no copy of data. They do not wait for replicas that move.
         groups.sort_by_key(|group| group.placed.is_some());
+        // All groups are checked before the first change, so that one group's refusal takes no vote in another.
+        for group in &groups {
+            self.check_removable(&status, group, removed)?;
+        }
         for group in groups {
-            // After an election the replica can still move.
-            if group.leader.is_none() {
-                return Err(RequestError::NoLeader { group: group.group });
-            }
             let is_done = self.move_removed_replica(&status, group, removed, deadline).await?
                 && self.pass_vote(group, removed, deadline).await?;
             if !is_done || Instant::now() >= deadline {
@@ -69,6 +71,31 @@ impl Membership {
             }
         }
         Ok(true)
+    }
+
+    /// Fails if the Raft group has no leader, or needs the vote of `removed` and no other node can get that vote. The leader
+    /// checks its quorum again, because nodes can stop during the removal.
+    fn check_removable(
+        &self,
+        status: &ClusterStatus,
+        group: &GroupStatus,
+        removed: NodeId,
+    ) -> Result<(), RequestError> {
+        // After an election the replica can still move.
+        if group.leader.is_none() {
+            return Err(RequestError::NoLeader { group: group.group });
+        }
+        // A node that is connected is only slow.
+        let runs = |id: NodeId| {
+            self.router.presence.is_up(id) || status.nodes.iter().any(|node| node.info.id == id && node.alive)
+        };
+        let has_successor = !able_learners(group, removed).is_empty()
+            || self.free_node(status, group, removed).is_some_and(runs);
+        if has_successor || !group.voters.contains(&removed) {
+            return Ok(());
+        }
+        let answer = group.voters.iter().filter(|id| **id != removed && runs(**id)).count();
+        keeps_quorum(group.group, removed, group.voters.len() - 1, answer).map_err(invalid)
     }
 
     /// Gives the vote of `removed` in a Raft group to a learner, or takes it if none can vote. Then another voter may lose its
@@ -80,11 +107,7 @@ impl Membership {
         deadline: Instant,
     ) -> Result<bool, RequestError> {
         let mut voters = group.voters.clone();
-        let replicas = group.replicas.iter().filter(|replica| replica.role != ROLE_REJOINING);
-        let mut learners: Vec<NodeId> = replicas
-            .map(|replica| replica.node)
-            .filter(|id| *id != removed && !voters.contains(id) && is_caught_up(group, *id))
-            .collect();
+        let mut learners = able_learners(group, removed);
         while let Some((node, votes)) = self.next_vote_without(removed, group, &voters, &learners) {
             // Without time left, each learner would seem to be slow.
             if Instant::now() >= deadline {
@@ -189,6 +212,15 @@ impl Membership {
         let mut chosen = spread(&nodes, placement.len()).into_iter().map(|node| NodeId(node.node));
         chosen.find(|id| !is_placed(*id)).or(earlier)
     }
+}
+
+/// The learners that can get the vote of `removed` at once.
+fn able_learners(group: &GroupStatus, removed: NodeId) -> Vec<NodeId> {
+    let replicas = group.replicas.iter().filter(|replica| replica.role != ROLE_REJOINING);
+    replicas
+        .map(|replica| replica.node)
+        .filter(|id| *id != removed && !group.voters.contains(id) && is_caught_up(group, *id))
+        .collect()
 }
 
 /// The node that an earlier attempt has chosen for the replica of `removed`.

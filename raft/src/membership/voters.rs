@@ -33,6 +33,22 @@ pub struct VoterChange {
     pub behind: u64,
 }
 
+/// Fails if `node` cannot lose its vote in a Raft group with `left` other voters, of which `answer` answer.
+pub(super) fn keeps_quorum(
+    group: RaftGroupId,
+    node: NodeId,
+    left: usize,
+    answer: usize,
+) -> Result<(), ErrorText> {
+    if left == 0 {
+        return Err(errors::only_voter(node, group));
+    }
+    if answer <= left / 2 {
+        return Err(errors::quorum_lost(group, left, node, answer));
+    }
+    Ok(())
+}
+
 impl Membership {
     /// Changes the voters only if they are `from`, in ascending order. Else the change is not done, and the caller decides
     /// again. If `from` is empty, the voters do not matter.
@@ -136,14 +152,7 @@ impl Membership {
         let left: Vec<_> = voters.iter().copied().filter(|id| *id != node).collect();
         let answer = join_all(left.iter().map(|id| self.answers(*id, deadline))).await;
         let answer = answer.into_iter().filter(|up| *up).count();
-        if left.is_empty() {
-            return Err(LeaderError::Refused(errors::only_voter(node, group.id)));
-        }
-        if answer <= left.len() / 2 {
-            let why = errors::quorum_lost(group.id, left.len(), node, answer);
-            return Err(LeaderError::Refused(why));
-        }
-        Ok(())
+        keeps_quorum(group.id, node, left.len(), answer).map_err(LeaderError::Refused)
     }
 
     /// Adds or removes a node's vote in a Raft group. Works on it until the deadline. If the change is not done then,

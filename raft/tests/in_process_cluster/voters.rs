@@ -160,6 +160,35 @@ fn is_on(status: &ClusterStatus, group: RaftGroupId, nodes: &[u64]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_that_a_broker_group_refuses_takes_no_vote_in_meta() {
+    let mut cluster = Cluster::start(3, 1).await;
+    let deadline = test_deadline();
+    // Then `meta` can lose node 2 while node 3 is down, but the broker group cannot.
+    loop {
+        let change =
+            cluster.node(1).cluster().change_voters(RaftGroupId::META, NodeId(3), false, deadline).await;
+        if change.as_ref().is_ok_and(|change| change.done) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{change:?}");
+    }
+    cluster.stop(3).await;
+    let deadline = test_deadline();
+    let refused = loop {
+        // A step fails during an election, and can be repeated.
+        let removal = cluster.node(1).cluster().remove_node(NodeId(2), test_deadline()).await;
+        if matches!(removal, Err(RequestError::Rejected(Rejection::Invalid(_)))) {
+            break refusal(removal);
+        }
+        assert!(Instant::now() < deadline, "{removal:?}");
+    };
+    assert!(refused.contains("g1 would have 2 voters without node 2"), "{refused}");
+    let status = cluster.node(1).reports().status().await;
+    let meta = status.groups.iter().find(|group| group.group == RaftGroupId::META).expect("meta");
+    assert_eq!(meta.voters, [NodeId(1), NodeId(2)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_of_a_removed_node_moves_to_a_free_one() {
     let mut cluster = Cluster::start(4, 1).await;
     let group = placed(&cluster).await;
