@@ -231,6 +231,25 @@ fn a_promotion_copies_or_lists_everything() {
 }
 
 #[test]
+fn a_topic_that_the_promotion_has_copied_is_not_listed_as_refused() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>());
+    for side in [&source, &target] {
+        run(side, "topic create orders").code(0);
+    }
+    run(&target, &format!("mirror create dr --from {} --topics *", source.endpoint)).code(0);
+    testkit::until("the topic here is in the way", || {
+        run(&target, "mirror status dr").out.contains("exists here already")
+    });
+    run(&target, "topic delete orders --yes").code(0);
+
+    let promoted = run(&target, "mirror promote dr --yes -o json").code(0).json();
+    assert_eq!(copy(&promoted)["state"], "promoted", "{promoted}");
+    assert_eq!(promoted["refused"][0], Value::Null, "{promoted}");
+}
+
+#[test]
 fn a_promotion_without_its_source_counts_no_copied_message_as_missing() {
     let (source, _) = Local::start(1, 1);
     let (target, _) = Local::start(1, 1);

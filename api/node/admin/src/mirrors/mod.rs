@@ -293,6 +293,14 @@ fn wire_mirror(catalog: &Catalog, mirror: &Mirror, reports: &[(NodeId, MirrorRep
     let link = &mirror.link;
     let report = reports.iter().filter_map(|(_, report)| report.links.get(&link.name));
     let mut report = report.max_by_key(|report| report.read_ms).cloned().unwrap_or_default();
+    // A promotion can create a copy after the last report, and a mirror that has ended makes no further report.
+    let read_ms = report.read_ms.unwrap_or(u64::MAX);
+    report.refused.retain(|(name, _)| {
+        let copied = mirror.copies.get(name).zip(catalog.topics.get(name));
+        copied.is_none_or(|(copy, topic)| {
+            copy.is_written() || copy.topic != topic.id || topic.created_ms <= read_ms
+        })
+    });
     for (name, copy) in mirror.copies.iter().filter(|(_, copy)| copy.is_written()) {
         report.refused.extend(copy.left_out.iter().map(|it| (name.clone(), it.text(name))));
     }
