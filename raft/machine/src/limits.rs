@@ -251,7 +251,7 @@ pub const BLOCK_CACHE_ENTRIES_MAX: usize = 1 << 15;
 /// clocks of two nodes differ by less.
 pub const COMMIT_CLOCKS_DIFFER_MS: u64 = 5_000;
 
-/// One cursor gives fewer leases in a millisecond, on average. So after a recovery, the time multiplied by this is above all earlier
+/// Upper bound of a cursor's average leases per millisecond. So after a recovery, the time multiplied by this is above all earlier
 /// lease numbers. Part of the format.
 pub const LEASES_PER_MS_MAX: u64 = 4096;
 

@@ -155,7 +155,7 @@ pub const JUMP_MIN_MS: u64 = 10 * 60_000;
 pub const JUMP_DOUBTED_MS: u64 = 24 * 3_600_000;
 /// Maximum number of jumps in doubt. Jumps do not overlap, so a clock cannot make more of them in that time.
 pub const JUMPS_MAX: usize = (JUMP_DOUBTED_MS / JUMP_MIN_MS) as usize + 1;
-/// A new node takes the jump in doubt from its peers for this time after it has met the first one. By then it knows all live ones.
+/// A new node takes the jumps in doubt from its peers for this time after it has met the first one. By then it knows all live ones.
 pub const JUMP_LEARNED_FOR: Duration = Duration::from_secs(60);
 /// Maximum time that the first frame waits for a peer's clock, after a start with a doubtful time.
 pub const CLOCK_COMPARED_WITHIN: Duration = Duration::from_secs(3);

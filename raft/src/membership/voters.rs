@@ -33,7 +33,7 @@ pub struct VoterChange {
     pub behind: u64,
 }
 
-/// Fails if `node` cannot lose its vote in a Raft group with `left` other voters, of which `answer` answer.
+/// Fails if `node` cannot lose its vote in a Raft group with `left` other voters, of which `answer` are reachable.
 pub(super) fn keeps_quorum(
     group: RaftGroupId,
     node: NodeId,

@@ -68,7 +68,8 @@ pub struct SignIn {
     pub issuer: String,
     /// The person's groups that were mapped to users.
     pub groups: BTreeSet<String>,
-    /// A hash of these users, whose names may not fit into a cookie. 0 in cookies of older versions.
+    /// A hash of the users that `groups` mapped to at the sign-in. Their names may not fit into a cookie.
+    /// 0 in cookies of older versions.
     #[serde(default)]
     pub users_hash: u64,
     /// The session ends this long after the sign-in.

@@ -33,7 +33,7 @@ impl<T: TableStore> Machine<T> {
     ) -> Result<(), MachineFailure> {
         turns.sort_by_key(|(key, _)| Reverse(key.queue.number));
         let limits = batch.fill.limits();
-        // Only the place in the turn counts. After a recovery, the sum of the whole lease numbers can overflow.
+        // Only the remainder modulo `PRIORITY_TURN` counts. After a recovery, the sum of the whole lease numbers can overflow.
         let given = turns.iter().map(|(_, first_lease)| (first_lease - 1) % PRIORITY_TURN).sum::<u64>();
         let old = self.waited_too_long(&turns, batch.log_time_ms)?;
         if batch.command.rules.in_turns {

@@ -31,7 +31,7 @@ impl LastRecovery {
         if let Some(row) = &mut self.0
             && (row.resumed_ms == 0 || row.resumed_ms > log_time_ms)
         {
-            // A log time that ran ahead stands still, so two recoveries would have the same. The leader's clock moves.
+            // A log time that ran ahead does not advance, so two recoveries could share it. The frame has the leader's clock.
             row.resumed_ms = frame.log_time_ms;
             row.put(batch);
         }

@@ -1,6 +1,6 @@
 //! A node that starts without data has seen no jump, but may soon lead. So it takes the jumps in doubt from its peers.
 //!
-//! It takes those of the peer that doubts the least time, and none if a peer has seen the time pass. Older nodes take nothing.
+//! It takes those of the peer whose jumps are shortest in total, and none if a peer has seen the time pass. Older nodes take nothing.
 //! So the jump of a single node that was off, or had a wrong clock, does not stop the retention of the others.
 
 use std::time::Instant;
@@ -55,7 +55,7 @@ pub(crate) fn learn_jump(readings: &[Reading]) {
     platform::process_clock().lock().learn_jump(platform::monotonic(), readings);
 }
 
-/// The jumps in doubt, for the peers. If there is none, it is one of the length 0. Empty: this node is too new to tell.
+/// The jumps in doubt, for the peers. If there is none, the list has only `Jump::NONE`. Empty: this node is too new to tell.
 pub fn reported_jumps() -> Vec<Jump> {
     platform::process_clock().lock().reported_jumps(platform::monotonic())
 }

@@ -1,7 +1,7 @@
 //! Saves the intact messages of a damaged frame.
 //!
 //! Only a record has a checksum of its own: the command around it may be wrong in any field. So a command only gives its message
-//! a place among the others, and only if it agrees with the record. Every other intact record is visited without a place.
+//! a position in the order, and only if it agrees with the record. Every other intact record is visited without a position.
 
 use std::ops::ControlFlow;
 

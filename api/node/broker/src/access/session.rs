@@ -98,7 +98,7 @@ impl Session {
                 let user = catalog.users.get(name).filter(|_| !has_changed && !has_returned(name));
                 user.filter(|user| verify(user, &is_by)).map(Cow::Borrowed).ok_or_else(over)
             }
-            // The users of the sign-in are unknown then, so each user counts: a new mapping must not undo an end.
+            // The users at the sign-in are unknown, so any user's return ends the session. A new mapping must not revive it.
             Owner::Person(person) if person.is_remapped && ended.has_return_after(self.catalog_version) => {
                 Err(over())
             }
