@@ -1,4 +1,4 @@
-//! The dead letters that a question counts, and that a list shows.
+//! The dead letters that a question counts, that a list shows, and that a retry leaves open.
 
 use testkit::until;
 
@@ -30,4 +30,16 @@ fn a_list_of_dead_letters_says_that_it_is_cut() {
     until("the second dead letter", || list(2) == (2, Some(false)));
     assert_eq!(list(1), (1, Some(true)));
     assert!(node.run("ledgermq dlq list mail --limit 1").contains("There are more"));
+}
+
+#[test]
+fn a_retry_after_a_deleted_subscription_says_what_to_do() {
+    let node = node_with_a_dead_letter();
+    node.run("ledgermq group delete-subscription mail jobs --yes");
+    let retry = "ledgermq dlq retry mail --all";
+    node.fails(1, retry, &["ledgermq group subscribe"]);
+    node.run("ledgermq group subscribe mail jobs");
+    node.fails(1, retry, &["has received a message from that queue"]);
+    node.run("ledgermq receive jobs -g mail --wait 60s");
+    assert_eq!(node.json(retry)["retried"], 1);
 }
