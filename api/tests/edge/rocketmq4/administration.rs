@@ -346,12 +346,16 @@ async fn a_refused_list_of_rules_changes_nothing() {
     let mut tool = Older::connect(remoting.broker, "tool").await;
     let entry = |topic: &str| json!({ "resource": format!("Topic:{topic}"), "actions": ["Pub"] });
     let many: Vec<_> = (0..=machine::limits::RULES_PER_USER_MAX).map(|it| entry(&format!("t{it}"))).collect();
-    for (entries, why) in
-        [(vec![entry("orders"), entry("a*b")], "is no resource"), (many, "as many as there may be")]
-    {
+    let decided = |action: &str, decision: &str| json!({ "resource": "Topic:pay", "actions": [action], "decision": decision });
+    for (entries, code, why) in [
+        (vec![entry("orders"), entry("a*b")], 1, "is no resource"),
+        (many, 1, "as many as there may be"),
+        (vec![entry("orders"), decided("Pub", "Denied")], 29, "must be Allow or Deny"),
+        (vec![entry("*"), decided("Pub", "Deny"), decided("Sub", "Deny")], 29, "join them into one rule"),
+    ] {
         let body = json!({ "policies": [{ "entries": entries }] }).to_string();
         let refused = tool.call_as(("admin", SECRET), CREATE_ACL, &[("subject", "User:shop")], &body).await;
-        assert!(refused.code == 1 && refused.remark.contains(why), "{refused:?}");
+        assert!(refused.code == code && refused.remark.contains(why), "{refused:?}");
         assert!(guarded.server.node.catalog().users["shop"].rules.is_empty(), "{why}");
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The tools send each change to every node. So it may be done already.
 
+use std::collections::HashMap;
+
 use machine::access::Role;
 use proto::admin::admin_server::Admin;
 use proto::admin::{
@@ -18,6 +20,7 @@ use crate::commands::{Refusal, Reply, consumers};
 const SUBJECT: &str = "User:";
 const SUPER: &str = "Super";
 const ENABLED: &str = "enable";
+const ALLOW: &str = "Allow";
 const DENY: &str = "Deny";
 /// Names of actions that differ from ours.
 const ACTIONS: [(&str, &str); 2] = [("publish", "Pub"), ("subscribe", "Sub")];
@@ -88,6 +91,27 @@ impl AclInfo {
         let subject = format!("{SUBJECT}{}", user.name);
         (!entries.is_empty()).then(|| AclInfo { policies: vec![Policy { entries, policy_type }], subject })
     }
+
+    /// The rules to store. Refuses a list that would allow what its author may have meant to deny.
+    fn rules(self) -> Result<Vec<AccessRule>, Refusal> {
+        let mut rules: Vec<AccessRule> = Vec::new();
+        let mut denials: HashMap<String, usize> = HashMap::new();
+        for entry in self.policies.into_iter().flat_map(|policy| policy.entries) {
+            if !["", ALLOW, DENY].iter().any(|known| entry.decision.eq_ignore_ascii_case(known)) {
+                return Err(Refusal::parameter("the decision of a rule must be Allow or Deny"));
+            }
+            let rule = entry.rule();
+            // The later denial would replace the earlier one.
+            if rule.deny
+                && let Some(earlier) = denials.insert(rule.resource.clone(), rules.len())
+                && rules[earlier] != rule
+            {
+                return Err(Refusal::parameter("two rules deny the same resource: join them into one rule"));
+            }
+            rules.push(rule);
+        }
+        Ok(rules)
+    }
 }
 
 impl Entry {
@@ -98,7 +122,7 @@ impl Entry {
         };
         Entry {
             actions: rule.actions.iter().map(action).collect(),
-            decision: if rule.deny { DENY } else { "Allow" }.to_owned(),
+            decision: if rule.deny { DENY } else { ALLOW }.to_owned(),
             resource: capitalized(&rule.resource),
             source_ips: Some(rule.sources.clone()),
         }
@@ -247,8 +271,7 @@ pub async fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
 pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     let user = user_of(call.text("subject")?);
     let asked: AclInfo = consumers::read(call.body)?;
-    let rules: Vec<AccessRule> =
-        asked.policies.into_iter().flat_map(|policy| policy.entries).map(Entry::rule).collect();
+    let rules = asked.rules()?;
     admin::check_rules(call.broker(), call.caller, user, &rules, call.deadline).await?;
     for rule in rules {
         let rule = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
