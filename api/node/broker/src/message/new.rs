@@ -29,7 +29,7 @@ pub struct NewMessage {
     /// The limits that it must keep.
     pub rules: Rules,
     /// Whether a broker has accepted it before. Then it passes the topic's maximum backlog and dedup property, so the right to
-    /// publish must never be enough to set this.
+    /// publish must never be enough to set this. It also has the default deduplication window, not that of the topic.
     pub was_accepted: bool,
     /// For a dead letter from a file that returns to its own topic: its old id. For a copy that an operator sends: a new id. See
     /// [`super::publish::business_key_of_new`].
@@ -73,6 +73,19 @@ impl NewMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::publish::tests::{sent, topic};
+    use crate::message::publish::{Accepting, publish};
+
+    #[test]
+    fn a_salvaged_message_has_the_default_window_in_a_topic_with_a_shorter_one() {
+        let mut topic = topic();
+        topic.settings.dedup_window_ms = Some(10_000);
+        let window_ms = |was_accepted| {
+            let message = NewMessage { was_accepted, ..sent() };
+            publish(message, &topic, Accepting::default()).options.dedup_window_ms
+        };
+        assert_eq!([false, true].map(window_ms), [Some(10_000), None]);
+    }
 
     #[test]
     fn a_received_message_can_be_sent_again() {

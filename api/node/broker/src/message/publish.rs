@@ -115,6 +115,8 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
         }
         // The window of such a topic is meant for the property.
         _ if topic.settings.dedup_property.is_some() => {}
+        // An operator may repeat a salvage throughout the default window, which is the longest.
+        _ if message.was_accepted => {}
         _ => options.dedup_window_ms = topic.settings.dedup_window_ms,
     }
     if options.business_key.is_none() {
