@@ -178,3 +178,23 @@ fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let repeated = salvage(&[]);
     assert!(repeated.out.contains("Nothing is lost"), "the target has the value: {repeated:?}");
 }
+
+#[test]
+fn salvage_does_not_send_a_trimmed_dead_letter_to_its_original_topic() {
+    let (source, _) = Local::start_with(1, 1, &[("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "1s")]);
+    source.client(&["topic", "create", "jobs", "--queues", "1"]).code(0);
+    source.client(&["group", "create", "g", "--max-attempts", "1"]).code(0);
+    source.client(&["send", "jobs", "--body", "poison"]).code(0);
+    source.client(&["receive", "jobs", "--group", "g", "--nack"]).code(0);
+    let audit = ["receive", "%DLQ%g", "--group", "audit", "--no-ack", "--lease", "10m"];
+    until("the dead letter is leased", || source.client(&audit).out.contains("poison"));
+    source.client(&["topic", "update", "%DLQ%g", "--retention", "1s"]).code(0);
+    until("the dead letter is trimmed", || {
+        let described = source.client(&["topic", "describe", "%DLQ%g", "-o", "json"]).code(0).json();
+        described["queues"][0]["first_offset"] == 1
+    });
+    source.local(&["kill", "1"]).code(0);
+    let ((target, _), data) = (Local::start(1, 1), data_of(&source, 1));
+    let report = target.client(&["log", "salvage", arg(&data), "-o", "json"]).code(0).json();
+    assert!(report["sent"] == 1 && report["not_sent"]["dead_letters"] == 1, "{report}");
+}

@@ -140,7 +140,12 @@ impl Rows<'_> {
             {
                 let unacked_by = consumers.unacked(queue, offset, stored_ms);
                 let place = (queue, Some(offset), Some(stored_ms));
-                if visit(self.message(place, &entry, MessageState::Trimmed, unacked_by)).is_break() {
+                let state = match self.is_dead_letters(queue) {
+                    // The trim has deleted the row with its attempts and its handling.
+                    true => MessageState::DeadLetter { attempts: 0, is_open: true },
+                    false => MessageState::Trimmed,
+                };
+                if visit(self.message(place, &entry, state, unacked_by)).is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
@@ -160,14 +165,18 @@ impl Rows<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
+    fn is_dead_letters(&self, queue: QueueNumbers) -> bool {
+        let topic = self.catalog.topic_by_id(TopicId(queue.0));
+        topic.is_some_and(|topic| topic.name.starts_with(DEAD_LETTERS_PREFIX))
+    }
+
     fn queue(
         &mut self,
         row: &QueueRow,
         consumers: &Consumers,
         visit: &mut FoundVisitor<'_>,
     ) -> Result<ControlFlow<()>, TableError> {
-        let topic = self.catalog.topic_by_id(TopicId(row.queue.0));
-        let is_dead_letters = topic.is_some_and(|topic| topic.name.starts_with(DEAD_LETTERS_PREFIX));
+        let is_dead_letters = self.is_dead_letters(row.queue);
         let mut offset = row.first;
         // There are no gaps between blocks.
         while let Some(block) = Block::at_or_before(self.tables, row.queue, offset)?
