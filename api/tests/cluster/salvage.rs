@@ -198,3 +198,20 @@ fn salvage_does_not_send_a_trimmed_dead_letter_to_its_original_topic() {
     let report = target.client(&["log", "salvage", arg(&data), "-o", "json"]).code(0).json();
     assert!(report["sent"] == 1 && report["not_sent"]["dead_letters"] == 1, "{report}");
 }
+
+#[test]
+fn salvage_leaves_out_the_timers_of_a_deleted_topic_but_not_those_of_an_unknown_one() {
+    let (local, _) = Local::start(1, 1);
+    let create_and_send = |body: &str| {
+        local.client(&["topic", "create", "jobs", "--type", "delay"]).code(0);
+        local.client(&["send", "jobs", "--body", body, "--delay", "2h"]).code(0);
+    };
+    create_and_send("deleted");
+    local.client(&["topic", "delete", "jobs", "--yes"]).code(0);
+    create_and_send("needed");
+    local.local(&["kill", "1"]).code(0);
+    assert_eq!(unacked_of(&local).0, ["jobs needed"]);
+    std::fs::remove_file(local.data.path().join("saved.jsonl")).expect("removed");
+    std::fs::remove_dir_all(group_dir(&local, 1, "meta")).expect("removed");
+    assert_eq!(unacked_of(&local).0, ["jobs needed"]);
+}

@@ -14,6 +14,7 @@ use store::tables::consumers::dead_letter::DeadLetterRow;
 use store::tables::consumers::lease;
 use store::tables::pinned::Floor;
 use store::tables::queues::consume_queue::{Block, Entry, QueueNumbers, QueueRow};
+use store::tables::queues::deleted::Deleted;
 use store::tables::queues::handover::CopiedStartRow;
 use store::tables::queues::retained::RetainedRow;
 use store::tables::waiting::half::HalfRow;
@@ -206,6 +207,9 @@ impl Rows<'_> {
 
     /// There may be millions of delayed messages, so they are read page by page.
     fn delayed(&mut self, visit: &mut FoundVisitor<'_>) -> Result<ControlFlow<()>, TableError> {
+        // Timers outlast the deletion of their topic for a while. The catalog cannot prove a deletion: it may lag, or be lost.
+        let deletions = rows(self.tables, RowKind::Deleted, Deleted::read)?;
+        let deleted: BTreeSet<Deleted> = deletions.into_iter().map(|(deleted, _)| deleted).collect();
         let mut from = RowKind::Timer.first_key().to_vec();
         loop {
             let mut page = Vec::new();
@@ -219,6 +223,9 @@ impl Rows<'_> {
             let Some(last) = page.last() else { return Ok(ControlFlow::Continue(())) };
             from = [&last.key.bytes()[..], &[0]].concat();
             for TimerRow { message, .. } in page {
+                if deleted.contains(&Deleted::Topic(message.queue.0)) {
+                    continue;
+                }
                 let place = (message.queue, None, None);
                 if visit(self.message(place, &message.entry, MessageState::Delayed, None)).is_break() {
                     return Ok(ControlFlow::Break(()));
