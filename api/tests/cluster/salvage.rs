@@ -215,3 +215,28 @@ fn salvage_leaves_out_the_timers_of_a_deleted_topic_but_not_those_of_an_unknown_
     std::fs::remove_dir_all(group_dir(&local, 1, "meta")).expect("removed");
     assert_eq!(unacked_of(&local).0, ["jobs needed"]);
 }
+
+#[test]
+fn log_check_skips_no_broker_group_in_silence() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "jobs", "--queues", "1"]).code(0);
+    for body in ["damaged", "later"] {
+        local.client(&["send", "jobs", "--body", body]).code(0);
+    }
+    kill_and_damage(&local, "g1", b"damaged");
+    let (data, dir) = (data_of(&local, 1), group_dir(&local, 1, "g1"));
+    let check = || ledgermq(&["log", "check", arg(&data)]);
+
+    let other_disk = local.data.path().join("other-disk");
+    std::fs::rename(&dir, &other_disk).expect("moved");
+    let missing = check().code(0);
+    assert!(missing.err.contains("g1 has no log"), "{missing:?}");
+
+    std::os::unix::fs::symlink(&other_disk, &dir).expect("linked");
+    let linked = check().code(1);
+    assert!(linked.out.contains("g1/log: DAMAGED") && !linked.err.contains("has no log"), "{linked:?}");
+
+    std::fs::remove_file(dir.join("log/identity")).expect("removed");
+    let unnamed = check().code(1);
+    assert!(unnamed.err.contains("g1/log/identity"), "{unnamed:?}");
+}

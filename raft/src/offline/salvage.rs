@@ -286,10 +286,7 @@ impl Salvage {
                 || (catalog.groups.contains(group) && catalog.is_in_placement(identity.node, *group))
         };
         // The catalog can place a replica here before the node creates it, or after the node has deleted it.
-        let is_held = |group: &RaftGroupId| {
-            !identity.remote_groups.contains(group) && !identity.leaving.contains(group)
-        };
-        (1..=identity.broker_groups).map(RaftGroupId).filter(is_held).filter(is_placed).collect()
+        local_broker_groups(&identity).into_iter().filter(is_placed).collect()
     }
 
     /// The directory of a Raft group. If a repair has moved its old data aside, the directory of that data.
@@ -410,6 +407,20 @@ impl Salvage {
         walked.map_err(io_at(&path))?;
         Ok(ended)
     }
+}
+
+/// The directories of the replicas that a node has by its identity. A node that joins or gets a new replica may not have created
+/// them yet. Empty if `data` has no readable identity.
+pub fn replica_dirs(data: &Path) -> Vec<PathBuf> {
+    let Ok(Some(identity)) = Identity::read(data) else { return Vec::new() };
+    let groups = std::iter::once(RaftGroupId::META).chain(local_broker_groups(&identity));
+    groups.map(|group| data.join(GROUPS).join(group.to_string())).collect()
+}
+
+fn local_broker_groups(identity: &Identity) -> Vec<RaftGroupId> {
+    let is_local =
+        |group: &RaftGroupId| !identity.remote_groups.contains(group) && !identity.leaving.contains(group);
+    (1..=identity.broker_groups).map(RaftGroupId).filter(is_local).collect()
 }
 
 /// Applies an undamaged frame.

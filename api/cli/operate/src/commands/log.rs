@@ -1,15 +1,17 @@
 //! `ledgermq log`
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use raft::salvage::replica_dirs;
 use serde_json::{Value, json};
 use store::commit_log::{CheckReport, EntryId, FrameLine, Inspection, OpenError};
 use store::disk::{LOST_AND_FOUND, RealDisk};
 use terminal::Running;
 use terminal::exit::Failure;
-use terminal::output::{OutputArgs, progress};
+use terminal::output::{OutputArgs, note, progress};
 use wire::table::table;
 
 use super::log_messages::MessagesArgs;
@@ -17,6 +19,10 @@ use super::salvage::SalvageArgs;
 
 /// A file that every log directory has.
 const IDENTITY_FILE: &str = "identity";
+/// Another such file. A new log gets it before its identity.
+const SUPERBLOCK_FILE: &str = "superblock";
+/// A file that exists while a log is being created.
+const INITIALIZING_FILE: &str = "initializing";
 /// Maximum depth of a log below the data directory.
 const DEPTH_MAX: usize = 4;
 
@@ -124,10 +130,27 @@ pub(super) fn failure(directory: &Path, error: OpenError) -> Failure {
 
 /// The logs in a directory and below it, sorted by path.
 pub(super) fn logs(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+    logs_by(path, has_identity)
+}
+
+fn has_identity(directory: &Path) -> bool {
+    directory.join(IDENTITY_FILE).is_file()
+}
+
+/// Also true for a log that has lost its identity: a node does not start with it.
+fn has_log(directory: &Path) -> bool {
+    has_identity(directory)
+        || (directory.join(SUPERBLOCK_FILE).is_file() && !directory.join(INITIALIZING_FILE).exists())
+}
+
+fn logs_by(path: &Path, is_log: fn(&Path) -> bool) -> Result<Vec<PathBuf>, Failure> {
     let mut found = Vec::new();
-    find(path, DEPTH_MAX, &mut found)
+    find(path, DEPTH_MAX, is_log, &mut found)
         .map_err(|error| Failure::io(format!("read the directory {}", path.display()), &error))?;
     found.sort();
+    // Links can lead to one log on several paths.
+    let mut seen = BTreeSet::new();
+    found.retain(|log| seen.insert(log.canonicalize().unwrap_or_else(|_| log.clone())));
     match found.is_empty() {
         true => {
             Err(Failure::Nothing(format!("no log in {}", path.display()))
@@ -137,8 +160,13 @@ pub(super) fn logs(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     }
 }
 
-fn find(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> std::io::Result<()> {
-    if path.join(IDENTITY_FILE).is_file() {
+fn find(
+    path: &Path,
+    depth: usize,
+    is_log: fn(&Path) -> bool,
+    found: &mut Vec<PathBuf>,
+) -> std::io::Result<()> {
+    if is_log(path) {
         found.push(path.to_owned());
         return Ok(());
     }
@@ -147,8 +175,10 @@ fn find(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> std::io::Result<
     }
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
-        if entry.file_type()?.is_dir() && entry.file_name() != LOST_AND_FOUND {
-            find(&entry.path(), depth - 1, found)?;
+        // A node follows links, too.
+        let is_dir = entry.file_type()?.is_dir() || entry.path().is_dir();
+        if is_dir && entry.file_name() != LOST_AND_FOUND {
+            find(&entry.path(), depth - 1, is_log, found)?;
         }
     }
     Ok(())
@@ -278,7 +308,13 @@ fn check(path: &Path, output: OutputArgs) -> Result<(), Failure> {
     let mut values = Vec::new();
     let mut text = String::new();
     let mut damages = 0;
-    for directory in logs(path)? {
+    for replica in replica_dirs(path).iter().filter(|replica| !has_log(&replica.join("log"))) {
+        note(&format!(
+            "warning: {} has no log. It is lost, unless the node has not created that replica yet",
+            replica.display()
+        ));
+    }
+    for directory in logs_by(path, has_log)? {
         let log = open(&directory)?;
         let total = log.segments.iter().map(|segment| segment.end.bytes_since(segment.base)).sum();
         let bar = progress(total, "checking");
