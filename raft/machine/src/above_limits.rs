@@ -78,6 +78,22 @@ fn one_more_lite_topic_is_refused_until_another_has_ended() {
 }
 
 #[test]
+fn a_salvage_stores_transactions_and_lite_topics_above_their_limits() {
+    let mut machine = Machine::open(MemoryTables::new()).unwrap();
+    machine.accept_all();
+    for _ in 0..=HALVES_MAX {
+        let half = PublishOptions { check_after_ms: Some(6_000), ..Default::default() };
+        assert_accepted(&apply(&mut machine, &publish(0, half)));
+    }
+    for name in 0..=LITE_TOPICS_MAX as u64 {
+        let lite = PublishOptions { lite_hash: Some(name + 1), ..Default::default() };
+        assert_accepted(&apply(&mut machine, &publish(0, lite)));
+    }
+    assert_accepted(&apply(&mut machine, &encode_expire_lite(QUEUE.topic, 1_000, &[1])));
+    assert_eq!(machine.lite_topic_count(), LITE_TOPICS_MAX + 1);
+}
+
+#[test]
 fn one_more_pack_is_refused() {
     let mut machine = Machine::open(MemoryTables::new()).unwrap();
     let (from, to) = (LogPosition(0), LogPosition(1));

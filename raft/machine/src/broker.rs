@@ -84,6 +84,8 @@ pub struct Machine<T> {
     pub(crate) rates: Rates,
     /// See [`Machine::accept_all`].
     pub(crate) accepts_all: bool,
+    /// See [`Machine::skip_spreads`].
+    pub(crate) skips_spreads: bool,
     pub(crate) keys: KeyIndex,
     pub(crate) journal: Journal,
     /// Cursors that the current frame has changed.
@@ -121,6 +123,7 @@ impl<T: TableStore> Machine<T> {
             progress: Progress::open(tables)?,
             backlogs: BTreeMap::new(),
             accepts_all: false,
+            skips_spreads: false,
             compacted: BTreeSet::new(),
             cursors: Cursors::default(),
             unacked_cursors: UnackedCursors::default(),
@@ -147,10 +150,20 @@ impl<T: TableStore> Machine<T> {
         Ok(machine)
     }
 
-    /// Only for a salvage that has skipped a damaged frame. From now on no message is refused for a lease, a backlog or a timer that
-    /// the lost commands may have changed. No message is deleted by its offset, because later messages take the offsets of lost ones.
+    /// Only for a salvage that has skipped a damaged frame. From now on no message is refused for a state that the lost commands may
+    /// have changed. The remaining refusals do not depend on them: a malformed command, a repeat, a deleted topic, a generation from
+    /// before a spread, and a mirror's messages after a promotion.
+    ///
+    /// No message is deleted by its offset, because later messages take the offsets of lost ones. No lite topic expires, because a
+    /// lost command may have used it.
     pub fn accept_all(&mut self) {
         self.accepts_all = true;
+    }
+
+    /// Only after [`Machine::accept_all`], if a half message may be lost. Its transaction may have kept a spread from starting, so
+    /// from now on none starts.
+    pub fn skip_spreads(&mut self) {
+        self.skips_spreads = true;
     }
 
     /// False after [`Machine::accept_all`]: an acknowledgement may then name another message.
@@ -222,10 +235,12 @@ impl<T: TableStore> Machine<T> {
             | Command::TrimAcknowledged { .. }
             | Command::Purge { .. }
             | Command::Compact(_)
+            | Command::ExpireLite { .. }
                 if self.accepts_all =>
             {
                 Ok(Outcome::Done)
             }
+            Command::FenceQueues { .. } if self.skips_spreads => Ok(Outcome::Done),
             Command::TrimAcknowledged { queue, first } => self.trim_acknowledged(queue, first),
             Command::Purge { queue, first } => self.purge(queue, first),
             Command::HandleDeadLetters { queue, offsets, action } => {

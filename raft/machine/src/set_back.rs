@@ -44,6 +44,7 @@ impl<T: TableStore> Machine<T> {
         let mut opened = Machine::open(tables)?;
         std::mem::swap(&mut opened.progress, &mut self.progress);
         opened.accepts_all = self.accepts_all;
+        opened.skips_spreads = self.skips_spreads;
         *self = opened;
 
         for key in self.keys_with_unacked() {

@@ -57,12 +57,13 @@ impl LiteTopics {
         &mut self,
         topic: TopicId,
         name_hash: u64,
+        ignores_maximum: bool,
         batch: &mut Batch,
     ) -> Result<QueueKey, Rejection> {
         if let Some(queue) = self.get(topic, name_hash) {
             return Ok(queue);
         }
-        if self.queues.len() >= LITE_TOPICS_MAX {
+        if self.queues.len() >= LITE_TOPICS_MAX && !ignores_maximum {
             let why = format!("this broker group has {LITE_TOPICS_MAX} lite topics, which is the maximum");
             return Err(Rejection::LiteTopicQuota(why.into()));
         }

@@ -75,11 +75,11 @@ impl<T: TableStore> Machine<T> {
                 return Err(Rejection::Invalid(errors::acknowledging_kind()));
             }
             self.check_fence(&command.message())?;
-            if !self.spreads.accepts(&command.message()) {
+            if !self.spreads.accepts(&command.message(), self.accepts_all) {
                 return Err(Rejection::Respread);
             }
             let is_own_job = |earlier: Published| options.must_be_new || is_among(&earlier, leases);
-            if self.earlier(&command.message()).is_some_and(is_own_job) {
+            if self.earlier(&command.message()).is_some_and(is_own_job) && !self.accepts_all {
                 return Err(Rejection::Invalid(REPEATS_ITS_INPUT.into()));
             }
         }

@@ -63,7 +63,7 @@ impl<T: TableStore> Machine<T> {
 
     /// The refusal of all messages for a topic, if it takes none.
     pub(super) fn topic_is_closed(&self, topic: TopicId) -> Option<Outcome> {
-        let is_copy = || self.mirrored.is_written(topic);
+        let is_copy = || self.mirrored.is_written(topic) && !self.accepts_all;
         self.topic_is_gone(topic)
             .or_else(|| is_copy().then(|| Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into()))))
     }
@@ -94,7 +94,7 @@ impl<T: TableStore> Machine<T> {
         if let Err(rejection) = self.check_fence(message) {
             return Outcome::Rejected(rejection);
         }
-        if !self.spreads.accepts(message) {
+        if !self.spreads.accepts(message, self.accepts_all) {
             return Outcome::Rejected(Rejection::Respread);
         }
         let compacted = message.options.compacted;
@@ -111,7 +111,7 @@ impl<T: TableStore> Machine<T> {
                 let why = "messages of lite topics do not wait".to_string();
                 return Outcome::Rejected(Rejection::Invalid(why.into()));
             }
-            match self.lite.queue_of(queue.topic, name_hash, self.progress.batch()) {
+            match self.lite.queue_of(queue.topic, name_hash, self.accepts_all, self.progress.batch()) {
                 Ok(of_lite_topic) => queue = of_lite_topic,
                 Err(rejection) => return Outcome::Rejected(rejection),
             }

@@ -82,10 +82,15 @@ impl Spreads {
         self.first_uncleared(key).map_or(u64::MAX, |row| row.end_of(key.queue.number))
     }
 
-    /// Whether to accept a message: one with a message group must be of the current generation.
-    pub(crate) fn accepts(&self, message: &NewMessage<'_>) -> bool {
+    /// Whether to accept a message: one with a message group must be of the current generation. If a spread may be lost,
+    /// it can also be of a later one.
+    pub(crate) fn accepts(&self, message: &NewMessage<'_>, may_lack_spread: bool) -> bool {
         let is_ordered = is_named_order(message.order_hash) && message.options.lite_hash.is_none();
-        !is_ordered || message.options.generation == self.generation(message.queue.topic)
+        if !is_ordered {
+            return true;
+        }
+        let (sent, current) = (message.options.generation, self.generation(message.queue.topic));
+        sent == current || (may_lack_spread && sent > current)
     }
 
     /// The consumer groups that are or were cleared in a topic.

@@ -86,7 +86,7 @@ impl<T: TableStore> Machine<T> {
             return Outcome::Rejected(Rejection::Invalid(PROMOTED.into()));
         }
         let (_, end) = self.queues.bounds(queue);
-        if end != append.expected && !planted(PlantedBug::MirrorIgnoresExpectedOffset) {
+        if end != append.expected && !self.accepts_all && !planted(PlantedBug::MirrorIgnoresExpectedOffset) {
             return Outcome::Mirrored { end };
         }
         if !self.mirrored.sealed.contains_key(&queue.topic) {
@@ -95,22 +95,35 @@ impl<T: TableStore> Machine<T> {
         let log_time_ms = self.progress.log_time_ms();
         for message in &append.messages {
             self.queues.skip_to(queue, message.offset, log_time_ms);
-            position = self.store_mirrored(queue, message, None, position);
+            position = self.store_mirrored(queue, message, None, end, position);
         }
         self.queues.skip_to(queue, append.end, log_time_ms);
         self.wake(queue);
         Outcome::Mirrored { end: self.queues.bounds(queue).1 }
     }
 
-    /// Stores a message of the source whose record is at `position`. Returns the position after the record.
+    /// Stores a message of the source whose record is at `position`. Returns the position after the record. `next` is the first
+    /// offset of the source that was missing before the command.
     pub(crate) fn store_mirrored(
         &mut self,
         queue: QueueKey,
         message: &MirroredMessage,
         due: Option<Due>,
+        next: u64,
         position: LogPosition,
     ) -> LogPosition {
         let (length, log_time_ms) = (message.record.len() as u32, self.progress.log_time_ms());
+        let window = Window { now_ms: log_time_ms, length_ms: None };
+        // A salvage also applies repeated commands. The offset alone proves no repeat, because refused sends may have raised `next`.
+        if self.accepts_all
+            && message.offset < next
+            && self
+                .dedup
+                .find(queue.topic, message.dedup, window)
+                .is_some_and(|it| it.content == message.content)
+        {
+            return position + u64::from(length);
+        }
         let (tag_hash, order_hash) = (message.tag_hash, message.order_hash);
         let entry = Entry { position, length, tag_hash, order_hash, is_pinned: false };
         let place = match due {
@@ -131,10 +144,7 @@ impl<T: TableStore> Machine<T> {
             }
         };
         // The ids are for the time after the promotion: a producer that repeats a send here gets the first one's offset.
-        let (known, window) = (
-            Known { queue, place, content: message.content },
-            Window { now_ms: log_time_ms, length_ms: None },
-        );
+        let known = Known { queue, place, content: message.content };
         self.dedup.put_other_content(Known { content: message.other_content, ..known }, message.dedup);
         if self.dedup.put_known(known, message.dedup, window) && message.compacted.is_none() {
             self.index_keys(

@@ -19,6 +19,7 @@ mod repeats;
 mod retention;
 mod rig;
 mod rules;
+mod salvage;
 mod script_commands;
 mod scripts;
 mod shares;

@@ -54,7 +54,7 @@ impl<T: TableStore> Machine<T> {
         }
         let next = if is_own { self.queues.bounds(lane.queue).1 } else { 0 };
         let mut taken = self.taken(*lane).unwrap_or(Taken { next, timer: (0, 0) });
-        if taken.next == append.expected {
+        if taken.next == append.expected || self.accepts_all {
             for (message, due) in append.messages.iter().zip(&command.dues) {
                 let mut due = *due;
                 if is_own && self.timers.count_in(lane.queue) > 0 {
@@ -62,7 +62,7 @@ impl<T: TableStore> Machine<T> {
                     let due = due.get_or_insert(Due { due_ms: 0, id: message.dedup, timer_key: 0 });
                     due.due_ms = due.due_ms.max(self.progress.log_time_ms() + 1);
                 }
-                position = self.store_mirrored(lane.queue, message, due, position);
+                position = self.store_mirrored(lane.queue, message, due, taken.next, position);
             }
             taken = Taken { next: append.end, timer: taken.timer.max(command.timer) };
         }
