@@ -5,9 +5,11 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use machine::catalog::Catalog;
 use machine::command::{Command, Commands, PublishCommand};
-use machine::hash::hash64;
+use machine::hash::{hash64, hash128};
+use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::RaftGroupId;
 use machine::outcome::Outcome;
 use machine::request::Published;
@@ -27,18 +29,17 @@ pub(super) fn save(
 ) -> Result<ControlFlow<()>, MachineFailure> {
     if let Replica::Broker(machine) = replica {
         machine.accept_all();
-    }
-    let messages = |(at, command)| match command {
-        Command::Publish(message) => vec![(at, message)],
-        Command::PublishAll(messages) | Command::AcknowledgeAndPublish { messages, .. } => {
-            messages.into_iter().map(|(inner, message)| (at + inner as usize, message)).collect()
+        if may_have_half(piece) {
+            machine.skip_spreads();
         }
-        _ => Vec::new(),
-    };
+    }
     let mut saved = 0;
-    for (at, message) in Commands::new(&piece.body).map_while(Result::ok).flat_map(messages) {
-        let Ok(record) = MessageRecord::decode(&message.record) else { continue };
-        if agrees(catalog, &message, &record) && is_stored(replica, piece, at, &message)? {
+    for (record, send) in Commands::new(&piece.body).map_while(Result::ok).flat_map(messages) {
+        let Ok(record) = MessageRecord::decode(&record) else { continue };
+        if let Some((at, message)) = send
+            && agrees(catalog, &message, &record)
+            && (is_repeat(replica, &message, &record) || is_stored(replica, piece, at, &message)?)
+        {
             saved += 1;
             continue;
         }
@@ -50,6 +51,44 @@ pub(super) fn save(
         }
     }
     Ok(visit(lost_frame(group, piece, damage.clone(), saved)))
+}
+
+/// The records of the new messages in a command. A sent one comes with its own command, and the start of that in the body.
+fn messages((at, command): (usize, Command)) -> Vec<(Bytes, Option<(usize, PublishCommand)>)> {
+    let sent = |at: usize, message: PublishCommand| (message.record.clone(), Some((at, message)));
+    match command {
+        Command::Publish(message) => vec![sent(at, message)],
+        Command::PublishAll(messages) | Command::AcknowledgeAndPublish { messages, .. } => {
+            messages.into_iter().map(|(inner, message)| sent(at + inner as usize, message)).collect()
+        }
+        // The tables still have this message at its old position.
+        Command::Relocate { .. } => Vec::new(),
+        other => other.into_records().into_iter().map(|(_, record)| (record, None)).collect(),
+    }
+}
+
+/// Whether a piece may have a half message. Either its command or its record shows that, unless both are damaged.
+fn may_have_half(piece: &Piece) -> bool {
+    let has_half = |command: (usize, Command)| {
+        messages(command).into_iter().any(|(record, send)| {
+            send.is_some_and(|(_, message)| message.options.check_after_ms.is_some())
+                || MessageRecord::decode(&record).is_ok_and(|record| record.half)
+        })
+    };
+    piece.body.is_empty() || Commands::new(&piece.body).any(|command| command.ok().is_none_or(has_half))
+}
+
+/// Whether a send certainly repeats a stored message. The answer of the state machine does not prove that: the id in the command
+/// may be damaged, and the log time may be lost with the header. So the id and the time must be those of the record.
+fn is_repeat(replica: &Replica, command: &PublishCommand, record: &MessageRecord) -> bool {
+    let (id, options) = (&record.message_id, &command.options);
+    // A command has the bytes of an official id, and the hash of any other.
+    let has_its_id = id.eq_ignore_ascii_case(&format!("01{:032x}", command.dedup))
+        || command.dedup == hash128(id.as_bytes());
+    let window_ms = options.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
+    let first =
+        replica.broker().known_message(command.queue.topic, command.dedup, Some(window_ms), record.born_ms);
+    has_its_id && first.is_some_and(|first| first.content == options.content)
 }
 
 /// Whether a command stores its record in the topic that the record names, and as the same kind of message.
