@@ -306,5 +306,8 @@ fn of_a_single_node_all_but_the_damaged_message_is_salvaged() {
     assert!(without_meta.err.contains("The data of g1 is missing"), "{without_meta:?}");
     std::fs::remove_file(Path::new(other_data).join("node.json")).expect("removed");
     let without_list = salvage("without-list.jsonl").code(3);
-    assert!(without_list.err.contains("The data of meta is missing"), "{without_list:?}");
+    assert!(
+        without_list.err.contains("The data of meta is missing: it is unknown whether"),
+        "{without_list:?}"
+    );
 }

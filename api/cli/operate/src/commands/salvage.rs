@@ -434,12 +434,14 @@ impl AllLost {
         }
     }
 
-    /// The sentence that names the broker groups without a directory, if there are any.
+    /// The sentence that names the Raft groups without a directory, if there are any.
     fn missing_groups(&self) -> Option<String> {
         let names: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
-        let names = names.join(", ");
-        (!names.is_empty())
-            .then(|| format!("The data of {names} is missing: an unknown number of messages is lost"))
+        let effect = match *self.groups.first()? == RaftGroupId::META {
+            true => "it is unknown whether the node had broker groups that are not in this directory",
+            false => "an unknown number of messages is lost",
+        };
+        Some(format!("The data of {} is missing: {effect}", names.join(", ")))
     }
 
     fn put(
