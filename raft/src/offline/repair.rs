@@ -17,7 +17,7 @@ use thiserror::Error;
 use crate::data_lock::DataLock;
 use crate::group::damage::damage;
 use crate::group::snapshot::rebuild;
-use crate::group::sole_voter::{SoleVoter, is_only_voter};
+use crate::group::sole_voter::{SoleVoter, Voters, read_voters};
 use crate::group::{history, rejoin};
 use crate::membership::identity::Identity;
 use crate::membership::runs;
@@ -107,6 +107,8 @@ pub struct Found {
     pub rejoins: bool,
     /// Whether no other node has a replica of the group, or a vote in it. Then it cannot be rebuilt.
     pub is_only: bool,
+    /// Whether damage hides the voters, and the readable data names no other one.
+    pub may_be_only: bool,
 }
 
 /// A locked data directory whose node is not running. The lock ends when this is dropped.
@@ -136,8 +138,15 @@ impl Repair {
                 return Err(RepairError::OtherNode { dir, found: Box::new(found), wanted: node });
             }
         }
-        repair.only_here = placed_on(node, &repair.dir(RaftGroupId::META));
+        let mut only_here = placed_on(node, &repair.dir(RaftGroupId::META));
+        // After a crash, the log of a broker group can have voters that the tables of `meta` lack.
+        only_here.retain(|group| repair.voters(*group) != Voters::Peers);
+        repair.only_here = only_here;
         Ok(repair)
+    }
+
+    fn voters(&self, group: RaftGroupId) -> Voters {
+        read_voters(Arc::new(RealDisk), &self.dir(group), self.node)
     }
 
     fn dir(&self, group: RaftGroupId) -> PathBuf {
@@ -176,9 +185,9 @@ impl Repair {
             Err(error) => Some(error.to_string()),
         };
         // A replica with two histories has met another leader, whatever its own log says.
-        let is_only = self.only_here.contains(&group)
-            || (history::noted(&dir).is_none() && is_only_voter(Arc::new(RealDisk), &dir, self.node));
-        Found { group, damage, rejoins, is_only }
+        let voters = if history::noted(&dir).is_some() { Voters::Peers } else { self.voters(group) };
+        let is_only = self.only_here.contains(&group) || voters == Voters::Alone;
+        Found { group, damage, rejoins, is_only, may_be_only: voters == Voters::MaybeAlone }
     }
 
     /// Checks that other nodes may have the data of these groups.

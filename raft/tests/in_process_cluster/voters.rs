@@ -289,6 +289,41 @@ async fn a_repair_does_not_discard_the_only_replica_of_a_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_believes_the_voters_of_a_group_rather_than_an_outdated_placement() {
+    let mut cluster = Cluster::start(3, 1).await;
+    let added = cluster.node(3).cluster().add_groups(1, Some(vec![NodeId(3)]), test_deadline()).await;
+    let group = added.expect("a broker group with a leader")[0];
+    cluster.stop(3).await;
+    let data = cluster.options(3).data;
+    let repair = unlocked(|| Repair::begin(&data, NodeId(3))).await.expect("the node does not run");
+    repair.check_others(&[group]).expect_err("g2 is placed on node 3 alone");
+    // The replica of g1 stands for one of g2 that got two more voters just before a crash.
+    std::fs::rename(data.join("groups/g2"), data.join("earlier")).expect("moved");
+    std::fs::rename(data.join("groups/g1"), data.join("groups/g2")).expect("moved");
+    drop(repair);
+    let repair = unlocked(|| Repair::begin(&data, NodeId(3))).await.expect("the node does not run");
+    repair.check_others(&[group]).expect("its log names three voters");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_knows_that_a_node_whose_log_is_lost_may_be_the_only_voter() {
+    let mut cluster = Cluster::start(1, 1).await;
+    cluster.stop(1).await;
+    let data = cluster.options(1).data;
+    let repair = unlocked(|| Repair::begin(&data, NodeId(1))).await.expect("the node does not run");
+    let intact = repair.look(GROUP, |_| ());
+    assert!(intact.is_only && !intact.may_be_only, "{intact:?}");
+    for entry in std::fs::read_dir(data.join("groups/g1/log")).expect("a log") {
+        let path = entry.expect("an entry").path();
+        if path.extension().is_some_and(|extension| extension == "log") {
+            std::fs::remove_file(path).expect("removed");
+        }
+    }
+    let damaged = repair.look(GROUP, |_| ());
+    assert!(!damaged.is_only && damaged.may_be_only, "{damaged:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reset_moves_no_cursor_while_one_broker_group_has_no_quorum() {
     let mut cluster = Cluster::start(3, 2).await;
     let topic = cluster.topic("orders", TopicType::Normal, 2).await;

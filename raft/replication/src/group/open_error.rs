@@ -37,7 +37,7 @@ impl fmt::Display for Remedy {
             false => write!(
                 f,
                 "`ledgermq cluster repair {node} --data {data} --group {group}` on this machine lets this replica rebuild \
-                 itself from the others, which have the data; then start the node"
+                 itself from another voter, if {group} has one; then start the node"
             ),
         }
     }
@@ -256,6 +256,7 @@ mod tests {
         let one_of_many = refused(false).to_string();
         assert!(one_of_many.contains("`ledgermq cluster repair 3 --data /data --group g1`"), "{one_of_many}");
         assert!(!one_of_many.contains("salvage"), "{one_of_many}");
+        assert!(one_of_many.contains("if g1 has one"), "damage can hide the voters: {one_of_many}");
     }
 
     #[test]

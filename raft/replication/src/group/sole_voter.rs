@@ -50,18 +50,37 @@ pub fn is_incomplete(dir: &Path) -> bool {
     has_lost || !matches!(rebuild::noted(dir), Ok(None))
 }
 
+/// What a replica on disk shows about the voters of its Raft group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Voters {
+    /// Its node is the only voter.
+    Alone,
+    /// The last readable membership names no other voter, but damage may hide a later one.
+    MaybeAlone,
+    /// Another node is a voter.
+    Peers,
+    /// The replica is incomplete, or damage may hide that the other voters have left.
+    Unknown,
+}
+
 /// Whether `node` is the only voter, according to the readable parts of its replica in `dir`, which must not be open. Such a
 /// replica cannot be rebuilt: without its vote, no leader is elected that could send the data.
 pub fn is_only_voter(disk: Arc<dyn Disk>, dir: &Path, node: NodeId) -> bool {
+    read_voters(disk, dir, node) == Voters::Alone
+}
+
+/// Reads the last membership of the replica of `node` in `dir`, which must not be open.
+pub fn read_voters(disk: Arc<dyn Disk>, dir: &Path, node: NodeId) -> Voters {
     // An incomplete replica may have only earlier memberships.
     if is_incomplete(dir) {
-        return false;
+        return Voters::Unknown;
     }
     let stored = tables_in(dir).unwrap_or_default().iter().find_map(|path| {
         let tables = GroupTables::open_read_only(path).ok()?;
         Some((Applied::get(&tables).ok()??.entry.index, AppliedMembership::get(&tables).ok()??.bytes))
     });
     let (applied, mut last) = stored.unwrap_or_default();
+    let mut is_hidden = false;
     let walked = Remains::open(disk, &dir.join("log")).and_then(|mut log| {
         log.walk(applied, &mut |piece| {
             let may_be_membership = piece
@@ -69,12 +88,21 @@ pub fn is_only_voter(disk: Arc<dyn Disk>, dir: &Path, node: NodeId) -> bool {
                 .is_none_or(|header| header.kind == FrameKind::Membership && header.index >= applied);
             if may_be_membership {
                 // Damage can hide further voters. Then the voters are unknown, and a repair must stay possible.
-                last = if piece.damage.is_none() { piece.body.to_vec() } else { Vec::new() };
+                is_hidden = piece.damage.is_some();
+                if !is_hidden {
+                    last = piece.body.to_vec();
+                }
             }
             ControlFlow::Continue(())
         })
     });
-    walked.is_ok() && voters_of(&last, node).is_ok_and(|voters| voters == [node])
+    let is_certain = walked.is_ok() && !is_hidden;
+    match (voters_of(&last, node).map(|voters| voters == [node]), is_certain) {
+        (Ok(true), true) => Voters::Alone,
+        (Ok(false), true) => Voters::Peers,
+        (Ok(true) | Err(_), false) => Voters::MaybeAlone,
+        (Ok(false), false) | (Err(_), true) => Voters::Unknown,
+    }
 }
 
 /// The voters of an encoded membership.

@@ -89,6 +89,14 @@ impl RepairArgs {
                     only.group
                 );
             }
+            for only in found.iter().filter(|found| found.may_be_only && chosen.contains(&found.group)) {
+                tracing::warn!(
+                    "node {node} may be the only voter of {}: the damage hides the voters. Unless `ledgermq cluster status` \
+                     shows another voter, the rebuild cannot end: use `ledgermq log salvage {} --to messages.jsonl` instead",
+                    only.group,
+                    data.display()
+                );
+            }
             let names: Vec<String> = chosen.iter().map(ToString::to_string).collect();
             let question = format!(
                 "Discard the replicas of {} on node {node}, and rebuild them from the other nodes?",
