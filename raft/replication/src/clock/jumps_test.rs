@@ -67,6 +67,17 @@ fn no_step_in_doubt_adds_to_an_age() {
 }
 
 #[test]
+fn a_step_that_only_a_frame_has_is_doubted_after_a_crash() {
+    let mut node = Node::new();
+    node.run(1);
+    let saved = Remembered { log_ms: node.now_ms(), jumps: Jumps::default(), is_new: false };
+    let applied_ms = node.now_ms() + 96 * HOUR_MS;
+    node.clock = LogClock::at(applied_ms, node.now);
+    node.clock.resume((node.now, applied_ms), Some(saved), applied_ms);
+    assert_eq!(node.age(START_MS), 1);
+}
+
+#[test]
 fn a_step_back_leaves_the_earlier_steps_in_doubt() {
     for (first, second, back) in [(14, 8, 8), (8, 14, 14), (8, 14, 5), (14, 8, 12), (8, 8, 17)] {
         let mut node = Node::new();

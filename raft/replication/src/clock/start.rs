@@ -50,7 +50,9 @@ impl LogClock {
             None if (1..wall_ms).contains(&applied_ms) => applied_ms,
             None => return Started::AtWall,
         };
-        let jumps = remembered.as_ref().map(|it| it.jumps.doubted_at(known_ms)).unwrap_or_default();
+        // A frame can have a step that the node did not save before it crashed.
+        let jumps =
+            remembered.as_ref().map(|it| it.jumps.after_step(it.log_ms, known_ms)).unwrap_or_default();
         if jumps.skipped(wall_ms) {
             self.jumps = jumps.after_step(known_ms, wall_ms);
             self.returned_at = Some(now);
