@@ -39,7 +39,7 @@ use crate::platform;
 
 pub use jump::{Jump, Jumps};
 pub(crate) use newcomer::learn_jump;
-pub use newcomer::reported_jumps;
+pub use newcomer::{reported_jumps, stop_learning};
 pub use start::{Remembered, Started, remembered, resume};
 
 /// Greater differences between clocks are not followed slowly. One of the clocks is corrected.

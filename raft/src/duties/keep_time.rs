@@ -36,6 +36,10 @@ pub(crate) async fn keep_time(duties: Arc<Duties>) {
     };
     while ticks.next_or(awaited_news()).await {
         let peers = duties.peer_readings();
+        // A node that joins may know of only one node, too, but it does not lead.
+        if peers.nodes == 1 && duties.membership.leads_meta() {
+            clock::stop_learning();
+        }
         let led = clock::lead(&peers);
         if led != ClockUpdate::Unread && peers.readings.len() >= PEERS_MIN {
             clock::set_synchronized();

@@ -69,13 +69,15 @@ impl Duties {
 /// Saves the time now and then, after each step of the clock or change of its jumps, and when the node stops.
 pub(crate) async fn keep_saving(duties: Arc<Duties>) {
     let mut ticks = duties.router.ticks(clock::LEAD_EVERY);
-    // A jump may have been learned since the start wrote the file.
-    let (mut saved, mut has_failed) = (Remembered { jumps: Jumps::default(), ..clock::remembered() }, false);
+    // A jump may have been learned, or the learning may have ended, since the start wrote the file.
+    let mut saved = Remembered { jumps: Jumps::default(), is_new: true, ..clock::remembered() };
+    let mut has_failed = false;
     loop {
         let runs = ticks.next().await;
         let present = clock::remembered();
         let fresh_ms = saved.log_ms..saved.log_ms + CLOCK_SAVED_EVERY.as_millis() as u64;
-        if runs && fresh_ms.contains(&present.log_ms) && present.jumps == saved.jumps {
+        let is_same = present.jumps == saved.jumps && present.is_new == saved.is_new;
+        if runs && fresh_ms.contains(&present.log_ms) && is_same {
             continue;
         }
         saved = present;

@@ -96,7 +96,7 @@ impl Membership {
 
     /// Whether this node leads `meta` and serves, so that its catalog is complete. The empty catalog of a node that
     /// joins or has lost its data does not mean that the cluster is new.
-    pub(super) fn leads_meta(&self) -> bool {
+    pub(crate) fn leads_meta(&self) -> bool {
         self.router.group(RaftGroupId::META).is_ok_and(|meta| meta.serves(self.router.id))
     }
 }

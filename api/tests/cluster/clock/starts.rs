@@ -198,3 +198,13 @@ async fn an_operator_sets_back_a_log_time_that_ran_ahead() {
     at_last(&local, &["cluster", "digest"]);
     all_is_well(&local).await;
 }
+
+/// A node that counts as new would not doubt a step to the time of nodes that join it.
+#[test]
+fn the_only_node_of_a_new_cluster_does_not_take_its_steps_from_later_nodes() {
+    let local = cluster(1);
+    let file = local.data.path().join("node1").join("data").join("clock.json");
+    testkit::until("the node no longer counts as new", || {
+        !std::fs::read_to_string(&file).expect("the node has saved its time").contains("is_new")
+    });
+}

@@ -55,6 +55,11 @@ pub(crate) fn learn_jump(readings: &[Reading]) {
     platform::process_clock().lock().learn_jump(platform::monotonic(), readings);
 }
 
+/// Ends the learning of a node that is its whole cluster: the cluster's data is as old as this node's clock says.
+pub fn stop_learning() {
+    platform::process_clock().lock().new_at = None;
+}
+
 /// The jumps in doubt, for the peers. If there is none, the list has only `Jump::NONE`. Empty: this node is too new to tell.
 pub fn reported_jumps() -> Vec<Jump> {
     platform::process_clock().lock().reported_jumps(platform::monotonic())
