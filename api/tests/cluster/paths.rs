@@ -5,12 +5,17 @@ use std::net::TcpStream;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use testkit::{HTTP, Machines, PATIENCE, Process, Relay, command, ledgermq, until};
+use testkit::{
+    BROKER, Ended, HTTP, Machines, NAME_SERVER, PATIENCE, Process, Relay, command, ledgermq, until,
+};
+
+use crate::edge::rocketmq4::client::Older;
 
 /// The first byte of a framed connection.
 const FRAMED: u8 = 0xf6;
 /// The same of HTTP/2.
 const HTTP2: u8 = b'P';
+const SECRET: &str = "correct-horse-battery-staple";
 
 #[test]
 fn appends_and_forwards_leave_a_forgotten_connection() {
@@ -70,9 +75,8 @@ fn a_waiting_receive_leaves_a_forgotten_connection() {
     });
 }
 
-#[test]
-fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
-    const SECRET: &str = "correct-horse-battery-staple";
+/// Three nodes with access control, led by n1.
+fn guarded_with_relay_before_n3() -> (Machines, Relay) {
     let mut machines = Machines::with_seeds(&[1, 2, 3]).steady();
     let (key, secret) = (machines.file("key"), machines.file("secret"));
     ledgermq(&["acl", "new-key", "--out", &key]).code(0);
@@ -81,14 +85,46 @@ fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
         format!("access.enabled = true\naccess.secrets_key = {key:?}\naccess.admin_secret = {secret:?}\n");
     let relay = Relay::before(&machines, 3);
     (1..=2).for_each(|node| machines.start_with(node, &access, &[]));
-    machines.start_with(3, &format!("{access}{}", relay.settings), &[]);
+    let [name_server, broker] = [NAME_SERVER, BROKER].map(|distance| machines.address(3, distance));
+    let remoting = format!(
+        "remoting.enabled = true\nremoting.name_server_bind = {name_server:?}\nremoting.broker_bind = {broker:?}\n"
+    );
+    machines.start_with(3, &format!("{access}{remoting}{}", relay.settings), &[]);
     machines.until_ready(&[1, 2, 3]);
-    let admin = |node: usize, args: &[&str]| {
-        machines.cli(node, &[args, &["--access-key", "admin", "--secret-key-file", &secret]].concat())
-    };
     for group in ["meta", "g1"] {
-        until("n1 leads", || admin(1, &["cluster", "transfer-leader", group, "--to", "n1"]).code == 0);
+        let transfer = ["cluster", "transfer-leader", group, "--to", "n1"];
+        until("n1 leads", || as_admin(&machines, 1, &transfer).code == 0);
     }
+    (machines, relay)
+}
+
+fn as_admin(machines: &Machines, node: usize, args: &[&str]) -> Ended {
+    let secret = machines.file("secret");
+    machines.cli(node, &[args, &["--access-key", "admin", "--secret-key-file", &secret]].concat())
+}
+
+#[tokio::test]
+async fn a_node_that_lacks_a_rule_does_not_report_all_rules_as_deleted() {
+    const DELETE_ACL: i32 = 3008;
+    let (machines, relay) = guarded_with_relay_before_n3();
+    as_admin(&machines, 1, &["user", "create", "shop"]).code(0);
+    until("n3 knows the user", || as_admin(&machines, 3, &["user", "list"]).out.contains("shop"));
+    let address = machines.address(3, BROKER).parse().expect("an address");
+    let mut tool = Older::connect_as(address, "tool", "admin").await;
+    tool.call(DELETE_ACL, &[("subject", "User:shop")], b"").await.ok();
+
+    relay.cut();
+    as_admin(&machines, 1, &["acl", "create", "shop", "--resource", "topic:pay", "--actions", "publish"])
+        .code(0);
+    let deleted = tool.call(DELETE_ACL, &[("subject", "User:shop")], b"").await;
+    assert_ne!(deleted.code, 0, "{deleted:?}");
+}
+
+#[test]
+fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
+    let (machines, relay) = guarded_with_relay_before_n3();
+    let admin = |node: usize, args: &[&str]| as_admin(&machines, node, args);
+    let secret = machines.file("secret");
     admin(1, &["topic", "create", "orders", "--queues", "1"]).code(0);
     admin(1, &["user", "create", "op", "--admin", "--secret-file", &secret]).code(0);
     admin(1, &["user", "create", "other", "--secret-file", &secret]).code(0);

@@ -43,7 +43,7 @@ use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
 use crate::rocketmq::{ChangeLevel, RocketmqAdmin};
 
 pub use service::AdminService;
-pub use users::check_rules;
+pub use users::{check_rules, confirm_users};
 
 /// The two admin services of the client port: LedgerMQ's own and RocketMQ's.
 pub fn services(change_level: ChangeLevel) -> MakeServices {

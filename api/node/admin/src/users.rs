@@ -103,6 +103,18 @@ pub(super) fn list(
     Ok(ListUsersResponse { users })
 }
 
+/// Waits until this node knows all earlier changes of users. A change that depends on the present rules must do that first.
+///
+/// # Errors
+/// If no quorum confirms the catalog, or the caller is no longer an administrator.
+pub async fn confirm_users(
+    broker: &Administrator<'_>,
+    caller: &Caller,
+    deadline: Instant,
+) -> Result<(), tonic::Status> {
+    confirm_admin(broker, caller, deadline).await.map_err(|fault| fault.grpc())
+}
+
 /// Checks rules that a request sets one by one. No change is undone, so a refusal must come before the first change.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::permissions::{Kind, Part, Permission, parts, same};
 use super::topics::data_version;
-use super::users::{add, list, optional, remove, remove_rules};
+use super::users::{add, list, list_confirmed, optional, remove, remove_rules};
 use super::{Call, fastjson};
 use crate::commands::{Refusal, Reply};
 
@@ -77,7 +77,7 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     ];
     check_addresses(optional(call, "whiteRemoteAddress"))?;
 
-    let users = list(call, "").await?;
+    let users = list_confirmed(call, "").await?;
     let rules =
         users.iter().find(|user| user.name == name).map(|user| user.rules.clone()).unwrap_or_default();
     let changes: Vec<Part> =

@@ -194,6 +194,11 @@ pub(super) fn parts(
             put(gone, Vec::new(), Vec::new());
         }
     }
+    // Each part is compared with the old rules, so only the last permission of a resource may remain.
+    let mut seen = BTreeSet::new();
+    parts.reverse();
+    parts.retain(|part| seen.insert((part.resource.clone(), part.deny)));
+    parts.reverse();
     parts
 }
 
@@ -250,6 +255,12 @@ mod tests {
         ];
         assert_eq!(after, expected);
         assert_eq!(Kind::Topic.listed(&before), ["mails=SUB", "orders=PUB"]);
+    }
+
+    #[test]
+    fn only_the_last_permission_of_a_resource_counts() {
+        let rules = changed(&[], Kind::Topic, "DENY", "pay=PUB,pay=DENY");
+        assert_eq!(rules, [rule("topic:pay", true, &["publish", "subscribe"])]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
 use tonic::Code;
 
+use super::permissions::same;
 use super::{Call, fastjson};
 use crate::commands::{Refusal, Reply, consumers};
 
@@ -104,7 +105,7 @@ impl AclInfo {
             // The later denial would replace the earlier one.
             if rule.deny
                 && let Some(earlier) = denials.insert(rule.resource.clone(), rules.len())
-                && rules[earlier] != rule
+                && !same(&rules[earlier], &rule)
             {
                 return Err(Refusal::parameter("two rules deny the same resource: join them into one rule"));
             }
@@ -166,6 +167,12 @@ fn user_of(subject: &str) -> &str {
 pub(super) async fn list(call: &Call<'_>, name: &str) -> Result<Vec<User>, Refusal> {
     let asked = ListUsersRequest { name: name.to_owned() };
     Ok(call.service().list_users(call.request(asked)).await?.into_inner().users)
+}
+
+/// As [`list`], for a change that depends on the result. A node that lags would skip a part of the change, and answer OK.
+pub(super) async fn list_confirmed(call: &Call<'_>, name: &str) -> Result<Vec<User>, Refusal> {
+    admin::confirm_users(call.broker(), call.caller, call.deadline).await?;
+    list(call, name).await
 }
 
 fn answer(value: &impl Serialize) -> Result<Reply, Refusal> {
@@ -285,7 +292,7 @@ pub async fn delete_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (user, named) = (user_of(call.text("subject")?), optional(call, "resource"));
     let resources = match named {
         "" => {
-            let rules = list(call, user).await?.into_iter().flat_map(|user| user.rules);
+            let rules = list_confirmed(call, user).await?.into_iter().flat_map(|user| user.rules);
             let mut resources: Vec<String> = rules.map(|rule| rule.resource).collect();
             resources.sort_unstable();
             resources.dedup();
