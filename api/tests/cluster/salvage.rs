@@ -240,3 +240,17 @@ fn log_check_skips_no_broker_group_in_silence() {
     let unnamed = check().code(1);
     assert!(unnamed.err.contains("g1/log/identity"), "{unnamed:?}");
 }
+
+#[test]
+fn salvage_saves_the_other_broker_groups_if_one_is_a_link_to_a_lost_disk() {
+    let (local, _) = Local::start(1, 2);
+    local.client(&["topic", "create", "jobs", "--queues", "1", "--broker-group", "g2"]).code(0);
+    local.client(&["send", "jobs", "--body", "intact"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let dir = group_dir(&local, 1, "g1");
+    std::fs::remove_dir_all(&dir).expect("removed");
+    std::os::unix::fs::symlink(local.data.path().join("lost-disk"), &dir).expect("linked");
+    let (saved, report) = unacked_of(&local);
+    assert_eq!(saved, ["jobs intact"]);
+    assert_eq!(report["more_may_be_lost"], true, "{report}");
+}

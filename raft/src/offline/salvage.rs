@@ -253,6 +253,10 @@ impl Salvage {
         let mut groups = Vec::new();
         for entry in fs::read_dir(&path).map_err(io_at(&path))? {
             let name = entry.map_err(io_at(&path))?.file_name();
+            // A link to a lost disk is a missing broker group, and must not stop the salvage of the others.
+            if matches!(path.join(&name).try_exists(), Ok(false)) {
+                continue;
+            }
             groups.extend(
                 name.to_str().and_then(RaftGroupId::parse).filter(|group| *group != RaftGroupId::META),
             );
