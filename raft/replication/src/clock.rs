@@ -194,12 +194,17 @@ impl LogClock {
     }
 
     /// How far the only peer's clock is ahead of this one, if it knows better: its two clocks agree, and it contradicts a jump
-    /// of this clock, or confirms the wall clock that this one did not trust at its start.
+    /// of this clock, confirms the wall clock that this one did not trust at its start, or has the time of the data that this
+    /// new node gets.
     fn witness_ms(&self, now: Instant, wall_ms: u64, peers: &PeerReadings) -> Option<i64> {
         let [only] = peers.readings.as_slice() else { return None };
         let (log_ms, peer_wall_ms) = only.shown(now);
-        let knows =
-            self.doubted(now).skipped(log_ms) || (self.is_held && log_ms.abs_diff(wall_ms) <= SKEW_MAX_MS);
+        // If this clock contradicts a jump of the peer, the peer follows instead.
+        let is_joined = self.new_at.is_some()
+            && only.jumps.as_ref().is_some_and(|jumps| !jumps.skipped(self.now_ms(now)));
+        let knows = is_joined
+            || self.doubted(now).skipped(log_ms)
+            || (self.is_held && log_ms.abs_diff(wall_ms) <= SKEW_MAX_MS);
         (knows && log_ms.abs_diff(peer_wall_ms) <= SKEW_MAX_MS).then(|| ahead_ms(log_ms, self.now_ms(now)))
     }
 

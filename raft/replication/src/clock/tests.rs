@@ -195,6 +195,26 @@ fn reporting(now: Instant, jumps: &[Option<Jump>]) -> PeerReadings {
 }
 
 #[test]
+fn a_new_node_takes_the_time_of_its_only_peer_unless_that_peer_is_new_or_may_be_wrong() {
+    let now = Instant::now();
+    let (ahead_ms, behind_ms) = (START_MS + 4 * DAY_MS, START_MS - 4 * DAY_MS);
+    for (reported, wall_ms, shown_ms) in [
+        (Some(Jump::NONE), ahead_ms, START_MS),
+        (Some(Jump::NONE), behind_ms, START_MS),
+        (jump_of(4), behind_ms, behind_ms),
+        (None, ahead_ms, ahead_ms),
+    ] {
+        let mut clock = newcomer(now, wall_ms);
+        clock.lead(now, wall_ms, &reporting(now, &[reported]), SKEW_MAX_MS);
+        assert_eq!(
+            clock.now_ms(now),
+            shown_ms,
+            "the peer reports {reported:?}, the wall clock shows {wall_ms}"
+        );
+    }
+}
+
+#[test]
 fn a_new_node_doubts_only_the_time_that_no_peer_saw_pass() {
     let now = Instant::now();
     for (reported, learned) in [
