@@ -199,8 +199,9 @@ impl LogClock {
     fn witness_ms(&self, now: Instant, wall_ms: u64, peers: &PeerReadings) -> Option<i64> {
         let [only] = peers.readings.as_slice() else { return None };
         let (log_ms, peer_wall_ms) = only.shown(now);
-        // If this clock contradicts a jump of the peer, the peer follows instead.
+        // With more nodes, the median decides. If this clock contradicts a jump of the peer, the peer follows instead.
         let is_joined = self.new_at.is_some()
+            && peers.nodes <= PEERS_MIN
             && only.jumps.as_ref().is_some_and(|jumps| !jumps.skipped(self.now_ms(now)));
         let knows = is_joined
             || self.doubted(now).skipped(log_ms)

@@ -215,6 +215,14 @@ fn a_new_node_takes_the_time_of_its_only_peer_unless_that_peer_is_new_or_may_be_
 }
 
 #[test]
+fn a_new_node_among_three_does_not_follow_the_first_peer_that_it_hears() {
+    let (now, wall_ms) = (Instant::now(), START_MS - HOUR_MS);
+    let mut clock = newcomer(now, wall_ms);
+    clock.lead(now, wall_ms, &PeerReadings { nodes: 3, ..reporting(now, &[Some(Jump::NONE)]) }, SKEW_MAX_MS);
+    assert_eq!(clock.now_ms(now), wall_ms);
+}
+
+#[test]
 fn a_new_node_doubts_only_the_time_that_no_peer_saw_pass() {
     let now = Instant::now();
     for (reported, learned) in [
