@@ -140,6 +140,15 @@ impl Older {
         self.put(0, ANSWER, asked.opaque, &[], body).await;
     }
 
+    /// Sends requests without a body in one write, and expects no answers.
+    pub async fn tell_together(&mut self, requests: &[(i32, &[(&str, &str)])]) {
+        let mut bytes = Vec::new();
+        for (code, fields) in requests {
+            bytes.extend_from_slice(&self.encoded(*code, ONE_WAY, 0, fields, b""));
+        }
+        self.stream.write_all(&bytes).await.expect("the broker reads");
+    }
+
     /// Sends two equal requests. The end of the second one follows only after the first answer.
     pub async fn asks_in_pieces(&mut self, code: i32, fields: &[(&str, &str)], body: &[u8]) -> [Frame; 2] {
         let first = self.encoded(code, 0, 1_000, fields, body);

@@ -173,7 +173,7 @@ async fn a_committed_offset_is_the_cursor_of_the_consumer_group() {
 }
 
 #[tokio::test]
-async fn a_commit_that_came_with_a_pull_does_not_undo_a_later_reset() {
+async fn a_commit_that_came_with_a_pull_does_not_undo_a_later_reset_or_commit() {
     let server = Server::start().await;
     let (_remoting, mut client) = with_three_messages(&server).await;
     client.joins("g", "orders", "*").await.ok();
@@ -195,6 +195,12 @@ async fn a_commit_that_came_with_a_pull_does_not_undo_a_later_reset() {
     }
     client.call(code::PULL, &pull, b"").await.ok();
     assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2");
+
+    // A consumer that stops commits right after its last pull. That pull must not undo the commit either.
+    let commit = [&place[..], &[("commitOffset", "3")]].concat();
+    client.tell_together(&[(code::PULL, &pull), (code::COMMIT, &commit)]).await;
+    client.call(code::END, &place, b"").await.ok();
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "3");
 }
 
 #[tokio::test]

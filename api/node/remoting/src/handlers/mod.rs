@@ -130,6 +130,9 @@ impl Handler {
         let is_noted = is(request::UPDATE_CONSUMER_OFFSET)
             && asked.is_one_way()
             && offsets::note(&self, &client, &caller, &asked.fields) == Ok(true);
+        if is(request::PULL_MESSAGE) || is(request::LITE_PULL_MESSAGE) {
+            _ = pull::note_commit(&self, &client, &caller, &asked.fields);
+        }
         let unlocking = is(request::UNLOCK_BATCH_MQ).then(|| client.unlocks.begin(&asked.body));
         Box::pin(async move {
             let _unlocking = unlocking;

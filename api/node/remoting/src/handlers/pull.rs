@@ -29,6 +29,30 @@ use crate::server::client::Client;
 /// About the bytes that an answer has beside each record.
 const MESSAGE_BYTES: usize = 224;
 
+/// Notes the offset that a pull commits. This must run in the order of the connection, or that offset could replace a later commit.
+///
+/// # Errors
+/// If the request is invalid or not allowed. [`pull`] then answers with that refusal.
+pub fn note_commit(
+    handler: &Handler,
+    client: &Client,
+    caller: &Caller,
+    fields: &Fields,
+) -> Result<(), Refusal> {
+    let header = PullHeader::read(fields)?;
+    let Some(offset) = header.committed else { return Ok(()) };
+    let consumer = offsets::consumer(handler, caller, fields)?;
+    offsets::check_protocol(handler, &header.group)?;
+    let catalog = handler.broker.facts.catalog();
+    let has_queue =
+        catalog.topics.get(&header.topic).is_some_and(|it| (header.queue as usize) < it.queues.len());
+    if has_queue && offsets::is_current(handler, client, (&header.group, &header.topic, header.queue), offset)
+    {
+        consumer.commit_later(header.queue, offset, false);
+    }
+    Ok(())
+}
+
 /// Answers with messages, or with the offset to continue from.
 ///
 /// # Errors
@@ -52,11 +76,6 @@ pub async fn pull(
     offsets::check_protocol(handler, &header.group)?;
 
     let key = (header.group.as_str(), header.topic.as_str(), header.queue);
-    if let Some(offset) = header.committed
-        && offsets::is_current(handler, client, key, offset)
-    {
-        consumer.commit_later(header.queue, offset, false);
-    }
     let offset = match header.offset {
         Some(offset) => offset,
         // An ordered consumer of 4.4.0 asks for -1 after a failed lookup, and never looks again.
