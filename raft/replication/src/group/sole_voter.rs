@@ -50,7 +50,7 @@ pub fn is_incomplete(dir: &Path) -> bool {
     has_lost || !matches!(rebuild::noted(dir), Ok(None))
 }
 
-/// What a replica on disk shows about the voters of its Raft group.
+/// The voters of a Raft group, according to one replica on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Voters {
     /// Its node is the only voter.
