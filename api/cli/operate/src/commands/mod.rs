@@ -18,8 +18,6 @@ pub mod rebalance;
 pub mod recover;
 pub mod repair;
 pub mod salvage;
-mod salvage_keys;
-mod salvage_send;
 pub mod spread_zones;
 mod steps;
 pub mod tier;

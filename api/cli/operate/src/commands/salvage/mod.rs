@@ -1,10 +1,14 @@
 //! `ledgermq log salvage`
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{BufWriter, ErrorKind, Write};
+mod file;
+mod keys;
+mod lost;
+mod send;
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
@@ -12,23 +16,20 @@ use client::access::HostPort;
 use indicatif::ProgressBar;
 use machine::names::RaftGroupId;
 use raft::salvage::{Found, MessageState, Salvage, SalvageError, Salvaged};
-use serde_json::{Map, Value, json};
-use store::commit_log::Damage;
-use store::record::{BodyEncoding, MessageRecord};
+use serde_json::json;
 use terminal::exit::Failure;
 use terminal::output::{OutputArgs, note, spinner, warn_of_dash};
 use terminal::target::OptionalTargetArgs;
 use tokio::sync::mpsc;
-use wire::hex::hex;
 use wire::table::table;
 use wire::values::parse_duration;
 
-use super::salvage_send::Sender;
+use self::file::{NewFile, line};
+use self::lost::{AllLost, LOST_LISTED_MAX, Lost};
+use self::send::Sender;
 
 /// Maximum messages that were read but not copied yet.
 const QUEUED_MAX: usize = 32;
-/// Maximum ranges of lost messages that are listed.
-const LOST_LISTED_MAX: usize = 10_000;
 
 /// Arguments of `log salvage`.
 #[derive(Debug, Args)]
@@ -211,39 +212,6 @@ fn unread(error: tokio::task::JoinError) -> Failure {
     Failure::Failed(format!("the data cannot be read: {error}"))
 }
 
-/// A newly created file. An existing one is not overwritten.
-struct NewFile {
-    path: PathBuf,
-    file: BufWriter<File>,
-    lines: u64,
-}
-
-impl NewFile {
-    fn create(path: &Path) -> Result<NewFile, Failure> {
-        let created = File::create_new(path).map_err(|error| match error.kind() {
-            ErrorKind::AlreadyExists => {
-                Failure::Usage(format!("{} exists", path.display())).advise("use a new file")
-            }
-            _ => Failure::io(format!("create {}", path.display()), &error),
-        });
-        Ok(NewFile { path: path.to_owned(), file: BufWriter::new(created?), lines: 0 })
-    }
-
-    fn write(&mut self, line: &Value) -> Result<(), Failure> {
-        self.lines += 1;
-        writeln!(self.file, "{line}").map_err(|error| self.failure(&error))
-    }
-
-    fn finish(&mut self) -> Result<(), Failure> {
-        let synced = self.file.flush().and_then(|()| self.file.get_ref().sync_all());
-        synced.map_err(|error| self.failure(&error))
-    }
-
-    fn failure(&self, error: &std::io::Error) -> Failure {
-        Failure::io(format!("write {}", self.path.display()), error)
-    }
-}
-
 /// Copies messages to the file and to the broker, and counts them.
 struct Copying {
     file: Option<NewFile>,
@@ -313,154 +281,10 @@ fn is_done(message: &Salvaged, compacted: &BTreeSet<String>) -> bool {
     message.unacked_by.as_ref().is_some_and(Vec::is_empty) && !stays
 }
 
-fn state(state: &MessageState) -> &'static str {
-    match state {
-        MessageState::Queued => "queued",
-        MessageState::Trimmed => "trimmed",
-        MessageState::Delayed => "delayed",
-        MessageState::InTransaction => "in_transaction",
-        MessageState::DeadLetter { .. } => "dead_letter",
-        MessageState::Unknown => "unknown",
-    }
-}
-
-/// The JSON object for a message.
-fn line(message: &Salvaged, record: &MessageRecord) -> Value {
-    let attempts = match message.state {
-        MessageState::DeadLetter { attempts, .. } => Some(attempts),
-        _ => None,
-    };
-    let mut value = json!({
-        "topic": message.topic, "queue": message.queue, "offset": message.offset, "state": state(&message.state),
-        "unacked_by": message.unacked_by, "attempts": attempts, "original_topic": record.topic,
-        "message_id": record.message_id, "tag": record.tag, "keys": record.keys,
-        "message_group": record.message_group, "priority": record.priority, "lite_topic": record.lite_topic,
-        "properties": record.properties.iter().cloned().collect::<BTreeMap<_, _>>(),
-        "due_unix_ms": record.due_ms, "born_unix_ms": record.born_ms, "stored_unix_ms": message.stored_ms,
-    });
-    let fields: &mut Map<String, Value> = value.as_object_mut().expect("made as an object");
-    if record.body_encoding == BodyEncoding::Gzip {
-        fields.insert("body_encoding".to_owned(), "gzip".into());
-    }
-    match std::str::from_utf8(&record.body) {
-        Ok(body) => fields.insert("body".to_owned(), body.into()),
-        Err(_) => fields.insert("body_hex".to_owned(), hex(&record.body).into()),
-    };
-    value
-}
-
-/// Lost messages that follow each other in a queue, or a lost part of the log.
-struct Lost {
-    group: RaftGroupId,
-    /// The topic and the queue; none for a part of the log.
-    queue: Option<(String, u32)>,
-    /// The first and the last offset.
-    offsets: Option<(u64, u64)>,
-    segment: String,
-    file_offset: Option<u64>,
-    reason: String,
-}
-
-impl Lost {
-    fn value(&self) -> Value {
-        json!({
-            "group": self.group.to_string(), "topic": self.queue.as_ref().map(|(topic, _)| topic),
-            "queue": self.queue.as_ref().map(|(_, queue)| queue),
-            "first_offset": self.offsets.map(|(first, _)| first), "last_offset": self.offsets.map(|(_, last)| last),
-            "segment": self.segment, "file_offset": self.file_offset, "reason": self.reason,
-        })
-    }
-
-    fn row(&self) -> [String; 7] {
-        let dash = || "-".to_owned();
-        let offsets = self.offsets.map(|(first, last)| match first == last {
-            true => first.to_string(),
-            false => format!("{first} to {last}"),
-        });
-        [
-            self.group.to_string(),
-            self.queue.as_ref().map_or_else(dash, |(topic, _)| topic.clone()),
-            self.queue.as_ref().map_or_else(dash, |(_, queue)| queue.to_string()),
-            offsets.unwrap_or_else(dash),
-            self.segment.clone(),
-            self.file_offset.map_or_else(dash, |offset| offset.to_string()),
-            self.reason.clone(),
-        ]
-    }
-}
-
-/// All lost messages, parts of logs, tables, and broker groups.
-#[derive(Default)]
-struct AllLost {
-    messages: u64,
-    /// Whether something is lost whose messages cannot be counted.
-    has_uncounted: bool,
-    groups: Vec<RaftGroupId>,
-    places: Vec<Lost>,
-    tables: Vec<RaftGroupId>,
-}
-
-impl AllLost {
-    fn message(&mut self, message: &Salvaged, damage: &Damage) {
-        self.messages += 1;
-        let queue = Some((message.topic.clone(), message.queue));
-        if let Some(Lost { offsets: Some((_, last)), .. }) = self.places.last_mut().filter(|lost| {
-            lost.group == message.group && lost.queue == queue && lost.segment == damage.segment
-        }) && message.offset == Some(*last + 1)
-        {
-            *last += 1;
-            return;
-        }
-        let offsets = message.offset.map(|offset| (offset, offset));
-        self.put(message.group, queue, offsets, damage);
-    }
-
-    fn frame(&mut self, group: RaftGroupId, damage: &Damage, messages: u32, may_be_more: bool) {
-        self.messages += u64::from(messages);
-        self.has_uncounted |= may_be_more;
-        self.put(group, None, None, damage);
-    }
-
-    fn group(&mut self, group: RaftGroupId) {
-        self.has_uncounted = true;
-        self.groups.push(group);
-    }
-
-    fn count(&self) -> String {
-        match (self.messages, self.has_uncounted) {
-            (count, false) => format!("{count} messages are lost"),
-            (0, true) => "An unknown number of messages is lost".to_owned(),
-            (count, true) => format!("{count} messages are lost, and an unknown number of others"),
-        }
-    }
-
-    /// The sentence that names the Raft groups without a directory, if there are any.
-    fn missing_groups(&self) -> Option<String> {
-        let names: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
-        let effect = match *self.groups.first()? == RaftGroupId::META {
-            true => "it is unknown whether the node had broker groups that are not in this directory",
-            false => "an unknown number of messages is lost",
-        };
-        Some(format!("The data of {} is missing: {effect}", names.join(", ")))
-    }
-
-    fn put(
-        &mut self,
-        group: RaftGroupId,
-        queue: Option<(String, u32)>,
-        offsets: Option<(u64, u64)>,
-        damage: &Damage,
-    ) {
-        if self.places.len() < LOST_LISTED_MAX {
-            let (segment, file_offset, reason) =
-                (damage.segment.clone(), damage.file_offset(), damage.reason.clone());
-            self.places.push(Lost { group, queue, offsets, segment, file_offset, reason });
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use store::record::MessageRecord;
+
     use super::*;
 
     #[test]

@@ -17,7 +17,7 @@ use terminal::target::ADMIN_TIMEOUT;
 use tonic::Code;
 use wire::properties::TIMER_KEY;
 
-use super::salvage_keys::{KeyChecks, key_hash};
+use super::keys::{KeyChecks, key_hash};
 
 /// Maximum messages in one call, and maximum bytes of their records. A larger record is sent alone.
 const BATCH_MAX: usize = 32;
