@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use store::limits::FRAME_HEADER_BYTES;
-use testkit::{Local, ledgermq, until};
+use testkit::{Ended, Local, ledgermq, until};
 use tonic::transport::Endpoint;
 
 use crate::cluster::damage::{FIRST_SEGMENT, flip, group_dir, written};
@@ -26,17 +26,24 @@ fn kill_and_find(local: &Local, text: &[u8]) -> (PathBuf, u64) {
 
 /// The bodies that a salvage saves, after it has found a damaged header in the frame with the last `text`.
 fn salvaged_with_damaged_header(local: &Local, text: &[u8]) -> Vec<String> {
+    lines_with_damaged_header(local, text).into_iter().map(|(body, _)| body).collect()
+}
+
+/// The same messages, each with its body and its state.
+fn lines_with_damaged_header(local: &Local, text: &[u8]) -> Vec<(String, String)> {
     let (segment, frame) = kill_and_find(local, text);
     flip(&segment, frame + FRAME_HEADER_BYTES - 10);
     let (data, saved) = (data_of(local, 1), local.data.path().join("saved.jsonl"));
     let report = ledgermq(&["log", "salvage", arg(&data), "--to", arg(&saved), "-o", "json"]).code(0).json();
     assert_eq!(report["more_may_be_lost"], true, "{report}");
-    let body = |line: &str| {
+    assert_eq!(report["may_have_refused_messages"], true, "{report}");
+    let read = |line: &str| {
         let line: Value = serde_json::from_str(line).expect("JSON");
-        line["body"].as_str().expect("text").to_owned()
+        let text = |field: &str| line[field].as_str().expect("text").to_owned();
+        (text("body"), text("state"))
     };
     let lines = std::fs::read_to_string(&saved).expect("the file");
-    lines.lines().map(body).collect()
+    lines.lines().map(read).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,4 +72,54 @@ fn salvage_saves_the_mirrored_messages_of_a_damaged_frame_and_all_later_ones() {
     copy.client(&["mirror", "promote", "dr", "--yes"]).code(0);
     copy.client(&["send", "orders", "--body", "own"]).code(0);
     assert_eq!(salvaged_with_damaged_header(&copy, b"first-copy"), ["first-copy", "second-copy", "own"]);
+}
+
+fn run(local: &Local, command: &str) -> Ended {
+    local.client(&command.split(' ').collect::<Vec<_>>())
+}
+
+/// A node with a message to damage, a job, and a topic for timers.
+fn with_job() -> Local {
+    let (local, _) = Local::start(1, 1);
+    for topic in ["other", "jobs", "timers --type delay"] {
+        run(&local, &format!("topic create {topic} --queues 1")).code(0);
+    }
+    run(&local, "send other --body unrelated").code(0);
+    run(&local, "send jobs --body job").code(0);
+    local
+}
+
+fn lease_job(local: &Local, lease: &str) -> String {
+    let receive = format!("receive jobs -g workers --wait 60s --receipts --lease {lease} -o json");
+    run(local, &receive).code(0).json()["receipt"].as_str().expect("a receipt").to_owned()
+}
+
+fn set_timer(local: &Local, body: &str, receipt: &str) -> Ended {
+    run(local, &format!("send timers --delay 1h --timer-key k --body {body} --acknowledge {receipt}"))
+}
+
+/// The timers that a salvage saves.
+fn salvaged_timers(local: &Local) -> Vec<String> {
+    let lines = lines_with_damaged_header(local, b"unrelated").into_iter();
+    let timers = lines.filter(|(_, state)| state == "delayed" || state == "replaced");
+    timers.map(|(body, state)| format!("{body} {state}")).collect()
+}
+
+#[test]
+fn salvage_omits_the_step_of_a_worker_whose_job_another_has_finished() {
+    let local = with_job();
+    let (ended, valid) = (lease_job(&local, "1s"), lease_job(&local, "1h"));
+    set_timer(&local, "accepted", &valid).code(0);
+    set_timer(&local, "refused", &ended).code(1);
+    assert_eq!(salvaged_timers(&local), ["accepted delayed"]);
+}
+
+#[test]
+fn salvage_saves_a_timer_that_a_refused_step_may_have_replaced() {
+    let local = with_job();
+    run(&local, "send timers --delay 1h --timer-key k --body accepted").code(0);
+    let ended = lease_job(&local, "1s");
+    lease_job(&local, "1h");
+    set_timer(&local, "refused", &ended).code(1);
+    assert_eq!(salvaged_timers(&local), ["accepted replaced", "refused delayed"]);
 }

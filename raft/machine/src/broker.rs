@@ -11,6 +11,7 @@ use store::tables::consumers::cursor::CursorRow;
 use store::tables::consumers::lease;
 use store::tables::pinned::Floor;
 use store::tables::queues::deleted::Deleted;
+use store::tables::waiting::pending::Pending;
 use store::tables::{RowKind, TableStore};
 
 use super::progress::Progress;
@@ -86,6 +87,8 @@ pub struct Machine<T> {
     pub(crate) accepts_all: bool,
     /// See [`Machine::skip_spreads`].
     pub(crate) skips_spreads: bool,
+    /// See [`Machine::take_replaced_timers`].
+    pub(crate) replaced_timers: Vec<Pending>,
     pub(crate) keys: KeyIndex,
     pub(crate) journal: Journal,
     /// Cursors that the current frame has changed.
@@ -124,6 +127,7 @@ impl<T: TableStore> Machine<T> {
             backlogs: BTreeMap::new(),
             accepts_all: false,
             skips_spreads: false,
+            replaced_timers: Vec::new(),
             compacted: BTreeSet::new(),
             cursors: Cursors::default(),
             unacked_cursors: UnackedCursors::default(),
@@ -152,7 +156,7 @@ impl<T: TableStore> Machine<T> {
 
     /// Only for a salvage that has skipped a damaged frame. From now on no message is refused for a state that the lost commands may
     /// have changed. The remaining refusals do not depend on them: a malformed command, a repeat, a deleted topic, a generation from
-    /// before a spread, and a mirror's messages after a promotion.
+    /// before a spread, a mirror's messages after a promotion, and a step whose job was acknowledged with a later lease.
     ///
     /// No message is deleted by its offset, because later messages take the offsets of lost ones. No lite topic expires, because a
     /// lost command may have used it.
@@ -164,6 +168,12 @@ impl<T: TableStore> Machine<T> {
     /// from now on none starts.
     pub fn skip_spreads(&mut self) {
         self.skips_spreads = true;
+    }
+
+    /// The delayed messages that others have replaced since [`Machine::accept_all`]. The cluster may have refused those others, so
+    /// the salvage must take the replaced messages after each frame, and save them.
+    pub fn take_replaced_timers(&mut self) -> Vec<Pending> {
+        std::mem::take(&mut self.replaced_timers)
     }
 
     /// False after [`Machine::accept_all`]: an acknowledgement may then name another message.

@@ -72,6 +72,8 @@ pub enum MessageState {
     Trimmed,
     /// Delayed: not due yet.
     Delayed,
+    /// Delayed, and then replaced by a message after a damaged frame. The cluster may have refused that message.
+    Replaced,
     /// In an open transaction.
     InTransaction,
     /// A dead letter.
@@ -364,13 +366,16 @@ impl Salvage {
         let from = replica.applied().map_or(0, |entry| entry.index + 1);
         let mut failure = None;
         let path = self.dir(group);
+        // The walk occupies `log`.
+        let mut records = Remains::open(Arc::new(RealDisk), &path.join("log")).map_err(io_at(&path))?;
         let walked = log.walk(from, &mut |piece| {
             let applied = match &piece.damage {
                 None => apply(replica, &piece).map(ControlFlow::Continue),
                 Some(damage) => damaged::save(group, &self.catalog, replica, (&piece, damage), visit),
             };
             match applied {
-                Ok(flow) => flow,
+                Ok(ControlFlow::Continue(())) => self.visit_replaced(group, replica, &mut records, visit),
+                Ok(ended) => ended,
                 Err(error) => {
                     failure = Some(error);
                     ControlFlow::Break(())
@@ -379,6 +384,23 @@ impl Salvage {
         });
         walked.map_err(io_at(&path))?;
         failure.map_or(Ok(()), |source| Err(failed(group, source)))
+    }
+
+    /// Visits the delayed messages that the last frame has replaced: see [`MessageState::Replaced`].
+    fn visit_replaced(
+        &self,
+        group: RaftGroupId,
+        replica: &mut Replica,
+        log: &mut Remains,
+        visit: &mut FoundVisitor<'_>,
+    ) -> ControlFlow<()> {
+        let Replica::Broker(machine) = replica else { return ControlFlow::Continue(()) };
+        let replaced = machine.take_replaced_timers();
+        let (catalog, readers, tables) = (&*self.catalog, &rows::Readers::new(), replica.tables());
+        let mut rows = rows::Rows { group, catalog, readers, tables, log, are_offsets_exact: false };
+        replaced.iter().try_for_each(|timer| {
+            visit(rows.message((timer.queue, None, None), &timer.entry, MessageState::Replaced, None))
+        })
     }
 
     /// Visits every message in the log of a Raft group whose tables are lost.

@@ -124,4 +124,15 @@ impl Cursor {
             lease - first < *count && offset.checked_sub(*first_offset) == Some(lease - first)
         })
     }
+
+    /// Whether the message was acknowledged with a later lease, within the window. The acknowledgement itself names that lease, so
+    /// it proves the end of `lease` even if other commands are lost.
+    pub(crate) fn was_acknowledged_after(&self, lease: u64, offset: u64) -> bool {
+        let earlier = self.acknowledged_runs.range(..lease).next_back();
+        earlier.into_iter().chain(self.acknowledged_runs.range(lease..)).any(
+            |(first, (first_offset, count))| {
+                offset.checked_sub(*first_offset).is_some_and(|nth| nth < *count && first + nth > lease)
+            },
+        )
+    }
 }

@@ -38,11 +38,14 @@ impl<T: TableStore> Machine<T> {
             let each = messages.iter().map(|(_, it)| self.earlier(&it.message()).unwrap_or(first));
             return Ok(Outcome::AllPublished(each.collect()));
         }
-        let is_leased = |lease: &LeaseRef| {
+        let has_ended = |lease: &LeaseRef| {
             let cursor = self.cursors.get(&lease.cursor());
-            cursor.is_some_and(|cursor| cursor.status_of(lease, window.now_ms) == LeaseStatus::Leased)
+            match self.accepts_all {
+                false => cursor.is_none_or(|it| it.status_of(lease, window.now_ms) != LeaseStatus::Leased),
+                true => cursor.is_some_and(|it| it.was_acknowledged_after(lease.lease, lease.offset.0)),
+            }
         };
-        if !leases.iter().all(is_leased) && !self.accepts_all && !planted(PlantedBug::ResultWithoutLease) {
+        if leases.iter().any(has_ended) && !planted(PlantedBug::ResultWithoutLease) {
             return Ok(Outcome::Rejected(Rejection::InvalidReceipt));
         }
         if let Some(rejected) = self.topic_is_closed(topic) {

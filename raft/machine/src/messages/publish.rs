@@ -54,7 +54,10 @@ impl<T: TableStore> Machine<T> {
         if let Outcome::Published(Published { duplicate: false, .. }) = outcome {
             match replaced {
                 Some(_) if planted(PlantedBug::ReplacedTimerStays) => {}
-                Some(row) => self.cancel_timer(&row)?,
+                Some(row) => {
+                    self.replaced_timers.extend(self.accepts_all.then_some(row.message));
+                    self.cancel_timer(&row)?;
+                }
                 None => self.add_to_backlog(command.queue.topic),
             }
         }

@@ -235,7 +235,7 @@ impl Rows<'_> {
     }
 
     /// The message of an entry. The first argument has its queue, its offset, and when it was stored.
-    fn message(
+    pub(super) fn message(
         &mut self,
         (queue, offset, stored_ms): (QueueNumbers, Option<u64>, Option<u64>),
         entry: &Entry,

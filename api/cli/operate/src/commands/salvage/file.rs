@@ -49,6 +49,7 @@ fn state(state: &MessageState) -> &'static str {
         MessageState::Queued => "queued",
         MessageState::Trimmed => "trimmed",
         MessageState::Delayed => "delayed",
+        MessageState::Replaced => "replaced",
         MessageState::InTransaction => "in_transaction",
         MessageState::DeadLetter { .. } => "dead_letter",
         MessageState::Unknown => "unknown",

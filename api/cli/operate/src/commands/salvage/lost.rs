@@ -54,6 +54,8 @@ pub(super) struct AllLost {
     pub(super) messages: u64,
     /// Whether something is lost whose messages cannot be counted.
     pub(super) has_uncounted: bool,
+    /// Whether messages were saved without the state that shows whether the cluster accepted them.
+    pub(super) may_have_refused: bool,
     pub(super) groups: Vec<RaftGroupId>,
     pub(super) places: Vec<Lost>,
     pub(super) tables: Vec<RaftGroupId>,
@@ -77,7 +79,13 @@ impl AllLost {
     pub(super) fn frame(&mut self, group: RaftGroupId, damage: &Damage, messages: u32, may_be_more: bool) {
         self.messages += u64::from(messages);
         self.has_uncounted |= may_be_more;
+        self.may_have_refused = true;
         self.put(group, None, None, damage);
+    }
+
+    pub(super) fn tables_of(&mut self, group: RaftGroupId) {
+        self.may_have_refused |= group != RaftGroupId::META;
+        self.tables.push(group);
     }
 
     pub(super) fn group(&mut self, group: RaftGroupId) {

@@ -129,12 +129,18 @@ impl SalvageArgs {
             "without_timer_key": checked.map(|sender| sender.without_timer_key),
             "left_out_by_time": checked.map(|sender| sender.keys.left_out_by_time()),
             "lost_messages": copy.lost.messages,
-            "more_may_be_lost": copy.lost.has_uncounted,
+            "more_may_be_lost": copy.lost.has_uncounted, "may_have_refused_messages": copy.lost.may_have_refused,
             "lost_groups": copy.lost.groups.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "lost": copy.lost.places.iter().map(Lost::value).collect::<Vec<_>>(),
             "lost_tables": copy.lost.tables.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
         self.output.print(&value, || self.text(copy, endpoint));
+        if copy.lost.may_have_refused {
+            note(
+                "warning: because of the damage, the saved messages may include some that the cluster had refused. Such a message \
+                 can replace a timer or a compacted value. The file of --to has the replaced messages, too",
+            );
+        }
         for warning in sender.map(|sender| sender.keys.warnings()).unwrap_or_default() {
             note(&format!("warning: {warning}"));
         }
@@ -233,7 +239,7 @@ impl Copying {
                 Found::LostFrame { group, damage, messages, may_be_more } => {
                     self.lost.frame(group, &damage, messages, may_be_more)
                 }
-                Found::LostTables { group } => self.lost.tables.push(group),
+                Found::LostTables { group } => self.lost.tables_of(group),
                 Found::LostGroup { group } => self.lost.group(group),
             }
         }

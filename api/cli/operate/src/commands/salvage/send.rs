@@ -33,6 +33,8 @@ pub(super) struct NotSent {
     dead_letters: u64,
     /// It is unknown whether these would have been committed.
     in_transactions: u64,
+    /// The cluster may have refused the messages that replaced these timers.
+    replaced_timers: u64,
     /// Their keys have newer values, or were deleted.
     outdated: u64,
     /// Their keys have values at the broker that may be newer.
@@ -55,6 +57,7 @@ impl NotSent {
         match state {
             MessageState::DeadLetter { .. } => Some(&mut self.dead_letters),
             MessageState::InTransaction => Some(&mut self.in_transactions),
+            MessageState::Replaced => Some(&mut self.replaced_timers),
             MessageState::Unknown if record.half => Some(&mut self.in_transactions),
             // Compaction has removed it from its queue. A consumer group still had it.
             MessageState::Trimmed if topic.is_some_and(|topic| topic.settings.is_compacted()) => {
@@ -68,7 +71,7 @@ impl NotSent {
 
     /// Whether consumers may still need some of them.
     pub(super) fn are_needed(&self) -> bool {
-        self.dead_letters + self.in_transactions + self.rejected() > 0
+        self.dead_letters + self.in_transactions + self.replaced_timers + self.rejected() > 0
     }
 
     /// The messages that the broker did not store, although they may not be outdated.
@@ -93,7 +96,7 @@ impl NotSent {
         json!({
             "dead_letters": self.dead_letters, "in_transactions": self.in_transactions, "outdated": self.outdated,
             "order_unknown": known(self.order_unknown), "timer_key_taken": known(self.timer_key_taken),
-            "refused": self.refused, "refusals": self.refusals,
+            "replaced_timers": self.replaced_timers, "refused": self.refused, "refusals": self.refusals,
         })
     }
 
@@ -102,6 +105,7 @@ impl NotSent {
         let counts = [
             (self.dead_letters, "dead letters"),
             (self.in_transactions, "messages of open transactions"),
+            (self.replaced_timers, "delayed messages that were replaced after a damaged entry"),
             (self.outdated, "outdated messages of compacted topics"),
             (self.order_unknown, "messages of compacted topics whose keys may have newer values there"),
             (self.timer_key_taken, "delayed messages whose timer keys are in use there"),
