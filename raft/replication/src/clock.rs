@@ -141,7 +141,7 @@ struct LogClock {
     since: Instant,
     /// The moment since when the machine seems to have slept, and the length of the sleep.
     waking: Option<(Instant, i64)>,
-    /// The recent long steps forward.
+    /// The recent long steps forward. Only those of `doubted` have an effect.
     jumps: Jumps,
     /// Set while the node is new, and takes `jumps` from its peers: the last moment at which it had met none.
     new_at: Option<Instant>,
@@ -189,7 +189,7 @@ impl LogClock {
             true => Some(now),
             false => self.returned_at.filter(|_| by_ms <= SKEW_MAX_MS as i64),
         };
-        self.jumps = jumps.after_step(from_ms, to_ms);
+        self.jumps = self.jumps.after_step(from_ms, to_ms);
         (self.waking, self.is_held) = (None, false);
     }
 
@@ -347,7 +347,7 @@ pub fn stored_before_ms(age_ms: u64) -> u64 {
 
 /// A log time that has surely come: [`now_ms`] without the jumps that are in doubt.
 pub fn sure_ms() -> u64 {
-    let jumped_ms = remembered().jumps.length_ms();
+    let jumped_ms = platform::process_clock().lock().doubted(platform::monotonic()).length_ms();
     stored_before_ms(0).min(now_ms().saturating_sub(jumped_ms))
 }
 

@@ -29,7 +29,7 @@ const VERSION: u32 = 1;
 struct ClockFile {
     version: u32,
     log_ms: u64,
-    /// The longest jump. Older versions read only this one.
+    /// The longest jump in doubt. Older versions read only this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     jump_ms: Option<(u64, u64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -70,7 +70,7 @@ pub(crate) fn write(data: &Path) -> io::Result<()> {
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     let Remembered { log_ms, jumps, is_new } = clock::remembered();
-    let jump_ms = jumps.longest().map(|jump| (jump.from_ms, jump.to_ms));
+    let jump_ms = jumps.doubted_at(log_ms).longest().map(|jump| (jump.from_ms, jump.to_ms));
     let all_ms = jumps.all().iter().map(|jump| (jump.from_ms, jump.to_ms));
     let other_jumps_ms = all_ms.filter(|times_ms| Some(*times_ms) != jump_ms).collect();
     let contents = ClockFile { version: VERSION, log_ms, jump_ms, other_jumps_ms, is_new };
@@ -94,6 +94,7 @@ impl Membership {
         let brokers = self.router.groups.values().filter(|group| group.id != RaftGroupId::META);
         let dedup = brokers.map(|group| (group.id, group.replica().broker().sizes().dedup)).collect();
         let Remembered { log_ms, jumps, .. } = clock::remembered();
+        let jumps = jumps.doubted_at(log_ms);
         let doubted_ms = jumps.all().last().map(|newest| (jumps.length_ms(), newest.doubted_until_ms()));
         ClockReport { wall_ms: platform::wall_ms(), clock_ms: log_ms, doubted_ms, replicas, dedup }
     }

@@ -4,6 +4,9 @@
 //!
 //! Each jump has its own day, which no later jump extends. So no jump in doubt counts towards the age of a message, and repeated
 //! jumps cannot stop retention.
+//!
+//! A later jump can end that day, but may be taken back. So a jump is forgotten only after a day that has really passed: see
+//! `Jumps::kept_at`.
 
 use super::SKEW_MAX_MS;
 use crate::limits::{JUMP_DOUBTED_MS, JUMP_MIN_MS, JUMPS_MAX};
@@ -47,7 +50,7 @@ impl Jump {
     }
 }
 
-/// The jumps of a clock, oldest first.
+/// The jumps of a clock, oldest first. A clock also keeps some that are no longer in doubt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Jumps(Vec<Jump>);
 
@@ -76,15 +79,28 @@ impl Jumps {
     }
 
     /// Those that are still in doubt at this time.
-    pub(super) fn doubted_at(&self, now_ms: u64) -> Jumps {
+    pub fn doubted_at(&self, now_ms: u64) -> Jumps {
         Jumps(self.0.iter().copied().filter(|jump| jump.is_doubted_at(now_ms)).collect())
     }
 
-    /// The jumps that are in doubt after the clock was set from `from_ms` to `to_ms`. A step back cuts off all that is later.
+    /// Those that are in doubt at this time, or would be without the later ones. Only this function may end a jump for its age.
+    pub(super) fn kept_at(&self, now_ms: u64) -> Jumps {
+        let (mut kept, mut time_ms) = (Vec::new(), now_ms);
+        for jump in self.0.iter().rev() {
+            if jump.is_doubted_at(time_ms) {
+                kept.push(*jump);
+            }
+            time_ms = time_ms.saturating_sub(jump.length_ms());
+        }
+        Jumps::of(kept)
+    }
+
+    /// The jumps to keep after the clock was set from `from_ms` to `to_ms`. A step back cuts off all that is later.
     pub(super) fn after_step(&self, from_ms: u64, to_ms: u64) -> Jumps {
-        let before = self.doubted_at(from_ms.max(to_ms)).0.into_iter();
+        // The newest is first, so the limit drops the oldest. That one is no longer in doubt.
+        let before = self.kept_at(from_ms).0.into_iter().rev();
         let before = before.map(|jump| Jump { to_ms: jump.to_ms.min(to_ms), ..jump });
-        Jumps::of(before.chain([Jump { from_ms, to_ms }]))
+        Jumps::of(std::iter::once(Jump { from_ms, to_ms }).chain(before))
     }
 
     /// Whether the log time may return to a clock that shows this time. Only the longest jump allows that: every shutdown is a

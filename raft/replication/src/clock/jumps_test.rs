@@ -30,10 +30,10 @@ impl Node {
 
     /// Starts again with a wall clock that is this much later (negative: earlier).
     fn restart(&mut self, hours: i64) -> Started {
-        let (log_ms, jumps) = (self.now_ms(), self.clock.doubted(self.now));
+        let (log_ms, remembered) = (self.now_ms(), self.clock.remembered(self.now));
         let wall_ms = log_ms.saturating_add_signed(hours * HOUR_MS as i64);
         self.clock = LogClock::at(wall_ms, self.now);
-        self.clock.resume((self.now, wall_ms), Some(Remembered { log_ms, jumps, is_new: false }), log_ms)
+        self.clock.resume((self.now, wall_ms), Some(remembered), log_ms)
     }
 
     /// The longest retention, in whole hours, that deletes a message with this time.
@@ -93,6 +93,48 @@ fn a_step_back_leaves_the_earlier_steps_in_doubt() {
 }
 
 #[test]
+fn a_start_days_ahead_that_the_peers_correct_leaves_an_earlier_step_in_doubt() {
+    for starts in [vec![48], vec![48, 0], vec![48, 48], vec![200]] {
+        let mut node = Node::new();
+        node.step(96);
+        node.run(1);
+        let (now, right_ms) = (node.now, node.now_ms());
+        for hours in &starts {
+            node.restart(*hours);
+        }
+        let reading = Reading { at: now, log_ms: right_ms, wall_ms: right_ms, jumps: None };
+        let peers = PeerReadings { readings: vec![reading; 2], are_all: true, nodes: 3 };
+        let wall_ms = node.now_ms();
+        node.clock.lead(now, wall_ms, &peers, SKEW_MAX_MS);
+        assert_eq!((node.now_ms(), node.age(START_MS)), (right_ms, 1), "starts {starts:?}");
+        node.run(23);
+        assert_eq!(node.age(START_MS), 96 + 24, "starts {starts:?}");
+    }
+}
+
+#[test]
+fn a_step_is_forgotten_only_after_a_day_that_has_really_passed() {
+    for (hours, jumps) in [(22, 2), (23, 1), (24, 0)] {
+        let mut node = Node::new();
+        node.step(96);
+        node.run(1);
+        node.step(48);
+        node.run(hours);
+        assert_eq!(node.clock.remembered(node.now).jumps.all().len(), jumps, "after {hours} h");
+    }
+}
+
+#[test]
+fn a_step_whose_day_a_later_one_has_ended_allows_no_return() {
+    let mut node = Node::new();
+    node.step(96);
+    node.step(48);
+    assert_eq!(node.restart(-100), Started::Held(-100 * HOUR_MS as i64));
+    assert_eq!(node.restart(-48), Started::Returned);
+    assert_eq!(node.age(START_MS), 0);
+}
+
+#[test]
 fn a_start_returns_only_into_the_longest_step() {
     for (first, second, started) in [(8, 14, Started::Returned), (14, 8, Started::Held(-8 * HOUR_MS as i64))]
     {
@@ -145,6 +187,7 @@ fn repeated_steps_delay_retention_by_about_a_day() {
             node.clock.step(node.now, step_ms as i64);
             let (now_ms, jumps) = (node.now_ms(), node.clock.doubted(node.now));
             assert_eq!(jumps.all().last().map(|jump| jump.to_ms), Some(now_ms), "the limit dropped a step");
+            assert!(node.clock.jumps.all().len() <= JUMPS_MAX);
             let delay_ms = now_ms - HOUR_MS - node.clock.stored_before_ms(node.now, now_ms, HOUR_MS);
             assert!(delay_ms < JUMP_DOUBTED_MS + step_ms, "steps of {step_ms} ms: {delay_ms} ms");
         }

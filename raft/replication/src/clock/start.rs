@@ -11,7 +11,7 @@ use crate::platform;
 pub struct Remembered {
     /// Its time, in milliseconds since 1970.
     pub log_ms: u64,
-    /// The jumps that were in doubt.
+    /// The jumps that were in doubt, and those that a step back can bring into doubt again.
     pub jumps: Jumps,
     /// Whether it was still taking the jumps from its peers. Then `jumps` may lack one that its replicas already have.
     pub is_new: bool,
@@ -31,6 +31,12 @@ pub enum Started {
 }
 
 impl LogClock {
+    /// See [`remembered`].
+    pub(super) fn remembered(&self, now: Instant) -> Remembered {
+        let log_ms = self.now_ms(now);
+        Remembered { log_ms, jumps: self.jumps.kept_at(log_ms), is_new: self.new_at.is_some() }
+    }
+
     /// `applied_ms`: the highest log time of the node's replicas; 0 for none.
     pub(super) fn resume(
         &mut self,
@@ -53,7 +59,7 @@ impl LogClock {
         // A frame can have a step that the node did not save before it crashed.
         let jumps =
             remembered.as_ref().map(|it| it.jumps.after_step(it.log_ms, known_ms)).unwrap_or_default();
-        if jumps.skipped(wall_ms) {
+        if jumps.doubted_at(known_ms).skipped(wall_ms) {
             self.jumps = jumps.after_step(known_ms, wall_ms);
             self.returned_at = Some(now);
             return Started::Returned;
@@ -87,7 +93,5 @@ pub fn resume(remembered: Option<Remembered>, applied_ms: u64, has_peers: bool) 
 
 /// What the next process should know.
 pub fn remembered() -> Remembered {
-    let (process, now) = (platform::process_clock(), platform::monotonic());
-    let clock = process.lock();
-    Remembered { log_ms: clock.now_ms(now), jumps: clock.doubted(now), is_new: clock.new_at.is_some() }
+    platform::process_clock().lock().remembered(platform::monotonic())
 }
