@@ -120,6 +120,27 @@ async fn a_node_that_lacks_a_rule_does_not_report_all_rules_as_deleted() {
     assert_ne!(deleted.code, 0, "{deleted:?}");
 }
 
+#[tokio::test]
+async fn a_node_that_has_missed_a_deletion_does_not_skip_a_denial_of_an_account() {
+    const UPDATE_ACCOUNT: i32 = 50;
+    let (machines, relay) = guarded_with_relay_before_n3();
+    let address = machines.address(3, BROKER).parse().expect("an address");
+    let mut tool = Older::connect_as(address, "tool", "admin").await;
+    as_admin(&machines, 1, &["user", "create", "shop"]).code(0);
+    until("n3 knows the user", || as_admin(&machines, 3, &["user", "list"]).out.contains("shop"));
+    let account = [("accessKey", "shop"), ("topicPerms", "pay=DENY")];
+    tool.call(UPDATE_ACCOUNT, &account, b"").await.ok();
+
+    relay.cut();
+    as_admin(&machines, 1, &["acl", "delete", "shop", "--resource", "topic:pay", "--yes"]).code(0);
+    // n3 still has the denial when the request arrives, and catches up while it serves the request.
+    let asked = tool.ask(UPDATE_ACCOUNT, &account, b"").await;
+    relay.mend();
+    let updated = tool.answer(asked).await;
+    let rules = as_admin(&machines, 1, &["acl", "list"]).out;
+    assert!(updated.code != 0 || rules.contains("topic:pay"), "{updated:?}: {rules}");
+}
+
 #[test]
 fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
     let (machines, relay) = guarded_with_relay_before_n3();
