@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use machine::access::Role;
+use machine::access::{Effect, Role};
 use machine::catalog::TopicType;
 use proto::admin::ListClientsRequest;
 use proto::admin::admin_client::AdminClient;
@@ -39,6 +39,7 @@ const GROUP_CONFIG: i32 = 352;
 const CREATE_USER: i32 = 3001;
 const DELETE_USER: i32 = 3003;
 const CREATE_ACL: i32 = 3006;
+const UPDATE_ACL: i32 = 3007;
 
 fn text(frame: &Frame) -> &str {
     std::str::from_utf8(&frame.body).expect("text")
@@ -357,5 +358,35 @@ async fn a_refused_list_of_rules_changes_nothing() {
         let refused = tool.call_as(("admin", SECRET), CREATE_ACL, &[("subject", "User:shop")], &body).await;
         assert!(refused.code == code && refused.remark.contains(why), "{refused:?}");
         assert!(guarded.server.node.catalog().users["shop"].rules.is_empty(), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn an_entry_replaces_the_rule_with_the_other_decision() {
+    let guarded = Guarded::start().await;
+    guarded.user("shop", Role::Normal, Vec::new()).await;
+    let remoting = serve(&guarded.server).await;
+    let mut tool = Older::connect(remoting.broker, "tool").await;
+    for (code, policy, decisions, expected) in [
+        (CREATE_ACL, "Custom", vec!["Allow"], vec![Effect::Allow]),
+        (UPDATE_ACL, "Custom", vec!["Deny"], vec![Effect::Deny]),
+        (UPDATE_ACL, "Custom", vec!["Allow"], vec![Effect::Allow]),
+        (UPDATE_ACL, "Custom", vec!["Allow", "Deny"], vec![Effect::Allow, Effect::Deny]),
+        (CREATE_ACL, "Custom", vec!["Deny"], vec![Effect::Deny]),
+        (UPDATE_ACL, "Default", vec!["Allow"], vec![Effect::Allow, Effect::Deny]),
+    ] {
+        let entries: Vec<_> = decisions
+            .iter()
+            .map(|decision| json!({ "resource": "Topic:pay", "actions": ["Pub"], "decision": decision }))
+            .collect();
+        let body = json!({ "policies": [{ "policyType": policy, "entries": entries }] }).to_string();
+        for _ in 0..2 {
+            tool.call_as(("admin", SECRET), code, &[("subject", "User:shop")], &body).await.ok();
+            let catalog = guarded.server.node.catalog();
+            let mut effects: Vec<Effect> =
+                catalog.users["shop"].rules.iter().map(|rule| rule.effect).collect();
+            effects.sort_unstable();
+            assert_eq!(effects, expected, "{body}");
+        }
     }
 }

@@ -22,6 +22,7 @@ pub mod messages;
 pub mod offsets;
 mod once;
 mod permissions;
+mod replace;
 pub mod reset;
 mod retry_policy;
 pub mod statistics;

@@ -2,7 +2,7 @@
 //!
 //! The tools send each change to every node. So it may be done already.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use machine::access::Role;
 use proto::admin::admin_server::Admin;
@@ -15,6 +15,7 @@ use tokio::time::timeout_at;
 use tonic::Code;
 
 use super::permissions::same;
+use super::replace::{Step, steps};
 use super::{Call, fastjson};
 use crate::commands::{Refusal, Reply, consumers};
 
@@ -91,6 +92,14 @@ impl AclInfo {
         let policy_type = Some("Custom".to_owned());
         let subject = format!("{SUBJECT}{}", user.name);
         (!entries.is_empty()).then(|| AclInfo { policies: vec![Policy { entries, policy_type }], subject })
+    }
+
+    /// The resources whose old rules go. In RocketMQ, an entry of the policy `Default` never replaces an ordinary one.
+    fn replaced(&self) -> HashSet<String> {
+        let is_default = |kind: &str| kind.eq_ignore_ascii_case("Default");
+        let custom =
+            self.policies.iter().filter(|policy| !policy.policy_type.as_deref().is_some_and(is_default));
+        custom.flat_map(|policy| &policy.entries).map(|entry| resource(&entry.resource)).collect()
     }
 
     /// The rules to store. Refuses a list that would allow what its author may have meant to deny.
@@ -274,15 +283,23 @@ pub async fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
     answer(&users.map(UserInfo::of).collect::<Vec<_>>())
 }
 
-/// Adds rules to a user. A rule replaces the one for the same resource and effect.
+/// Adds rules to a user. As in RocketMQ, they replace the old rules for the same resources, whatever their decision.
 pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     let user = user_of(call.text("subject")?);
     let asked: AclInfo = consumers::read(call.body)?;
+    let replaced = asked.replaced();
     let rules = asked.rules()?;
     admin::check_rules(call.broker(), call.caller, user, &rules, call.deadline).await?;
-    for rule in rules {
-        let rule = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
-        call.service().set_rule(call.request(rule)).await?;
+    // The check has confirmed the catalog.
+    let held: Vec<AccessRule> = list(call, user).await?.into_iter().flat_map(|user| user.rules).collect();
+    for step in steps(&held, &rules, &replaced) {
+        match step {
+            Step::Set(rule) => {
+                let rule = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
+                call.service().set_rule(call.request(rule)).await?;
+            }
+            Step::Remove(rule) => remove_rules(call, user, rule.resource, Some(rule.deny)).await?,
+        }
     }
     Ok(Reply::done())
 }

@@ -1,0 +1,116 @@
+//! The order in which `createAcl` and `updateAcl` replace rules.
+//!
+//! Each step is a command of its own, and the request can end after any of them. So no step may allow what both the old and the
+//! new rules forbid.
+
+use std::collections::HashSet;
+
+use machine::access::Action;
+use proto::admin::AccessRule;
+
+/// A change of one rule.
+#[derive(Debug)]
+pub(super) enum Step {
+    Set(AccessRule),
+    Remove(AccessRule),
+}
+
+/// The steps from the `held` rules to the `asked` ones. A resource in `replaced` keeps none of its old rules.
+pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSet<String>) -> Vec<Step> {
+    // Only the last rule for a resource and effect counts.
+    let mut keys = HashSet::new();
+    let mut last: Vec<&AccessRule> =
+        asked.iter().rev().filter(|rule| keys.insert((rule.resource.clone(), rule.deny))).collect();
+    last.reverse();
+
+    let (mut closing, mut allowing, mut opening) = (Vec::new(), Vec::new(), Vec::new());
+    for old in held {
+        if replaced.contains(&old.resource) && !keys.contains(&(old.resource.clone(), old.deny)) {
+            let phase = if old.deny { &mut opening } else { &mut closing };
+            phase.push(Step::Remove(old.clone()));
+        }
+    }
+    for new in last {
+        let set = Step::Set(new.clone());
+        if !new.deny {
+            allowing.push(set);
+        } else if let Some(old) = held.iter().find(|old| old.deny && old.resource == new.resource)
+            && !covers(new, old)
+        {
+            // The old denial must hold until all other rules are in place.
+            closing.push(Step::Set(joined(new, old)));
+            opening.push(set);
+        } else {
+            closing.push(set);
+        }
+    }
+    closing.into_iter().chain(allowing).chain(opening).collect()
+}
+
+/// Whether a rule names all actions and addresses of another.
+fn covers(new: &AccessRule, old: &AccessRule) -> bool {
+    let has = |action: &str| new.actions.iter().any(|it| Action::of_name(it) == Action::of_name(action));
+    let has_sources = !old.sources.is_empty() && old.sources.iter().all(|it| new.sources.contains(it));
+    old.actions.iter().all(|action| has(action)) && (new.sources.is_empty() || has_sources)
+}
+
+/// A rule with the actions and addresses of both.
+fn joined(new: &AccessRule, old: &AccessRule) -> AccessRule {
+    let mut rule = new.clone();
+    rule.actions.extend_from_slice(&old.actions);
+    if new.sources.is_empty() || old.sources.is_empty() {
+        rule.sources.clear();
+    } else {
+        rule.sources.extend_from_slice(&old.sources);
+    }
+    rule
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(resource: &str, deny: bool, action: &str) -> AccessRule {
+        let actions = vec![action.to_owned()];
+        AccessRule { resource: resource.to_owned(), actions, sources: Vec::new(), deny }
+    }
+
+    fn told(step: &Step) -> String {
+        let (verb, rule) = match step {
+            Step::Set(rule) => ("set", rule),
+            Step::Remove(rule) => ("remove", rule),
+        };
+        let effect = if rule.deny { "deny" } else { "allow" };
+        format!("{verb} {effect} {} {}", rule.resource, rule.actions.join(","))
+    }
+
+    #[test]
+    fn denials_begin_first_and_end_last() {
+        let held = [
+            rule("a", true, "publish"),
+            rule("b", false, "publish"),
+            rule("c", true, "publish"),
+            rule("d", true, "publish"),
+            rule("other", true, "publish"),
+        ];
+        let asked = [
+            rule("a", false, "Sub"),
+            rule("a", false, "Pub"),
+            rule("b", true, "Sub"),
+            rule("c", true, "Sub"),
+            rule("d", true, "Pub"),
+        ];
+        let replaced: HashSet<String> = asked.iter().map(|rule| rule.resource.clone()).collect();
+        let found: Vec<String> = steps(&held, &asked, &replaced).iter().map(told).collect();
+        let expected = [
+            "remove allow b publish",
+            "set deny b Sub",
+            "set deny c Sub,publish",
+            "set deny d Pub",
+            "set allow a Pub",
+            "remove deny a publish",
+            "set deny c Sub",
+        ];
+        assert_eq!(found, expected);
+    }
+}
