@@ -1,6 +1,6 @@
 //! Commits that wait in a node or in a client while their topic or their consumer group is replaced.
 
-use machine::catalog::TopicType;
+use machine::catalog::{StartFrom, TopicType};
 use testkit::test_deadline;
 
 use super::client::*;
@@ -58,5 +58,30 @@ async fn the_offset_of_a_running_consumer_skips_nothing_in_a_new_topic_with_the_
 
     assert_eq!(client.pulls("g", "orders", 0).await.len(), 2);
     client.call(code::COMMIT, &commit, b"").await.ok();
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2");
+}
+
+#[tokio::test]
+async fn the_last_commit_of_a_consumer_counts_although_this_node_has_written_its_offset_before() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    create_orders(&server, &mut client).await;
+    client.joins("g", "orders", "*").await.ok();
+    let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+    let commit = [&place[..], &[("commitOffset", "2")]].concat();
+    client.call(code::COMMIT, &commit, b"").await.ok();
+
+    // The edge does not see this change, as if another node had made it.
+    let catalog = server.node.catalog();
+    let (topic, group) = (&catalog.topics["orders"], &catalog.consumers["g"]);
+    server.node.offsets().reset(group, topic, StartFrom::First, test_deadline()).await.expect("reset");
+    // In the millisecond of the reset, a commit is still late.
+    let reset_ms = raft::clock::now_ms();
+    while raft::clock::now_ms() == reset_ms {
+        tokio::task::yield_now().await;
+    }
+    client.tell_together(&[(code::COMMIT, &commit)]).await;
+    client.call(code::UNREGISTER, &[("clientID", "c"), ("consumerGroup", "g")], b"").await.ok();
     assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2");
 }

@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::freezes::Freezes;
 use crate::limits::{
-    COMMIT_BEFORE_CREATION_MS, COMMIT_INTERVAL, COMMIT_KEPT, COMMITS_AT_ONCE, COMMITS_MAX, OFFSET_WAIT,
+    COMMIT_BEFORE_CREATION_MS, COMMIT_INTERVAL, COMMIT_KEPT, COMMITS_AT_ONCE, COMMITS_MAX,
+    LAST_COMMIT_AGE_MAX, OFFSET_WAIT,
 };
 use crate::{Broker, ended};
 
@@ -170,6 +171,18 @@ impl Commits {
     /// As [`Commits::write_all`], for one consumer group.
     pub async fn write_of(&self, broker: &Broker, group: &str) {
         self.write_waiting(broker, Some(group), OFFSET_WAIT).await;
+    }
+
+    /// As [`Commits::write_of`], when a consumer stops. Its last commits are written even if they repeat earlier ones: a commit
+    /// through another node may have moved the cursor since, and no later commit would correct that.
+    pub async fn write_last_of(&self, broker: &Broker, group: &str) {
+        let now = Instant::now();
+        for ((of, ..), commit) in self.lock().iter_mut() {
+            if of == group && now.saturating_duration_since(commit.at) < LAST_COMMIT_AGE_MAX {
+                commit.written = None;
+            }
+        }
+        self.write_of(broker, group).await;
     }
 
     /// `wait`: how long a broker group may have no leader. Later commits of all broker groups wait until this call ends.
