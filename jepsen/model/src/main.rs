@@ -136,11 +136,12 @@ where
         + 'static,
 {
     let began = Instant::now();
-    let checker = model.checker().spawn_bfs().join();
+    // A search that continues after a violation would report the longest history, and not the shortest.
+    let checker = model.checker().finish_when(stateright::HasDiscoveries::AnyFailures).spawn_bfs().join();
     let mut found = checker.discoveries();
     let is_reached = found.remove(goal).is_some();
     println!("{name}: {} states in {:.0?}", checker.unique_state_count(), began.elapsed());
-    if !is_reached {
+    if !is_reached && found.is_empty() {
         println!("  NOT REACHED: {goal}");
     }
     let holds = is_reached && found.is_empty();

@@ -156,6 +156,11 @@ impl State {
             replica.barred = Some(Barred { in_doubt, ..Barred::default() });
         }
         disk.has_ticket = false;
+        // If no disk of its cluster is left, the copy is a backup: the cluster continues from there, and its later history is gone.
+        let mut disks = self.machines.iter().filter_map(|machine| machine.disk.as_ref());
+        if disk.catalog().founder.is_none() && disks.all(|other| other.cluster != disk.cluster) {
+            self.with_group.remove(&disk.cluster);
+        }
         self.machines[at].disk = Some(disk);
         self.machines[at].runs = true;
         Some(())
