@@ -33,6 +33,11 @@ fn salvaged_with_damaged_header(local: &Local, text: &[u8]) -> Vec<String> {
 fn lines_with_damaged_header(local: &Local, text: &[u8]) -> Vec<(String, String)> {
     let (segment, frame) = kill_and_find(local, text);
     flip(&segment, frame + FRAME_HEADER_BYTES - 10);
+    salvaged_lines(local)
+}
+
+/// The body and the state of each message that a salvage of a damaged log saves.
+fn salvaged_lines(local: &Local) -> Vec<(String, String)> {
     let (data, saved) = (data_of(local, 1), local.data.path().join("saved.jsonl"));
     let report = ledgermq(&["log", "salvage", arg(&data), "--to", arg(&saved), "-o", "json"]).code(0).json();
     assert_eq!(report["more_may_be_lost"], true, "{report}");
@@ -122,4 +127,28 @@ fn salvage_saves_a_timer_that_a_refused_step_may_have_replaced() {
     lease_job(&local, "1h");
     set_timer(&local, "refused", &ended).code(1);
     assert_eq!(salvaged_timers(&local), ["accepted replaced", "refused delayed"]);
+}
+
+#[test]
+fn salvage_saves_a_message_whose_commit_is_damaged_although_a_rollback_follows() {
+    let (local, _) = Local::start(1, 1);
+    run(&local, "topic create payments --type transaction --queues 1").code(0);
+    let sent = run(&local, "send payments --body paid --transaction leave-open -o json").code(0).json();
+    let text = |field: &str| sent[field].as_str().expect("text").to_owned();
+    let named = format!("payments {} --id {} --yes", text("transaction_id"), text("message_id"));
+    let segment = group_dir(&local, 1, "g1").join("log").join(FIRST_SEGMENT);
+    let frames = || -> Vec<usize> {
+        let bytes = written(&segment);
+        (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"LMQF")).collect()
+    };
+    let before = frames().len();
+    run(&local, &format!("transaction commit {named}")).code(0);
+    let committing = frames().split_off(before);
+    run(&local, &format!("transaction rollback {named}")).code(1);
+
+    kill_and_find(&local, b"paid");
+    for frame in committing {
+        flip(&segment, frame as u64 + FRAME_HEADER_BYTES - 10);
+    }
+    assert_eq!(salvaged_lines(&local), [("paid".to_owned(), "in_transaction".to_owned())]);
 }

@@ -87,8 +87,8 @@ pub struct Machine<T> {
     pub(crate) accepts_all: bool,
     /// See [`Machine::skip_spreads`].
     pub(crate) skips_spreads: bool,
-    /// See [`Machine::take_replaced_timers`].
-    pub(crate) replaced_timers: Vec<Pending>,
+    /// See [`Machine::take_discarded`].
+    pub(crate) discarded: Vec<(Pending, Discard)>,
     pub(crate) keys: KeyIndex,
     pub(crate) journal: Journal,
     /// Cursors that the current frame has changed.
@@ -97,6 +97,15 @@ pub struct Machine<T> {
     pub(crate) effects: Effects,
     /// Number of commands in the last frame. The next one probably has about as many.
     last_count: usize,
+}
+
+/// The way in which a waiting message ends without reaching its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Discard {
+    /// Another message has taken its timer key.
+    Replaced,
+    /// Its transaction was rolled back, or has expired.
+    Uncommitted,
 }
 
 impl<T: TableStore> Machine<T> {
@@ -127,7 +136,7 @@ impl<T: TableStore> Machine<T> {
             backlogs: BTreeMap::new(),
             accepts_all: false,
             skips_spreads: false,
-            replaced_timers: Vec::new(),
+            discarded: Vec::new(),
             compacted: BTreeSet::new(),
             cursors: Cursors::default(),
             unacked_cursors: UnackedCursors::default(),
@@ -170,10 +179,14 @@ impl<T: TableStore> Machine<T> {
         self.skips_spreads = true;
     }
 
-    /// The delayed messages that others have replaced since [`Machine::accept_all`]. The cluster may have refused those others, so
-    /// the salvage must take the replaced messages after each frame, and save them.
-    pub fn take_replaced_timers(&mut self) -> Vec<Pending> {
-        std::mem::take(&mut self.replaced_timers)
+    /// The waiting messages that commands have discarded since [`Machine::accept_all`]. The cluster may have refused those commands,
+    /// so the salvage must take the messages after each frame, and save them.
+    pub fn take_discarded(&mut self) -> Vec<(Pending, Discard)> {
+        std::mem::take(&mut self.discarded)
+    }
+
+    pub(crate) fn note_discarded(&mut self, message: Pending, discard: Discard) {
+        self.discarded.extend(self.accepts_all.then_some((message, discard)));
     }
 
     /// False after [`Machine::accept_all`]: an acknowledgement may then name another message.

@@ -53,7 +53,7 @@ use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::request::Resolution;
 
-pub use broker::Machine;
+pub use broker::{Discard, Machine};
 pub use deliveries::dead_letter::FoundDeadLetter;
 pub use deliveries::isolation::AttemptLimit;
 pub use deliveries::journal::JournalView;

@@ -20,7 +20,7 @@ use machine::catalog::Catalog;
 use machine::command::Commands;
 use machine::hash::hash64;
 use machine::names::RaftGroupId;
-use machine::{FrameContext, MachineFailure, Replica};
+use machine::{Discard, FrameContext, MachineFailure, Replica};
 use store::commit_log::{Damage, FrameKind, Piece, Remains};
 use store::disk::RealDisk;
 use store::record::MessageRecord;
@@ -74,7 +74,7 @@ pub enum MessageState {
     Delayed,
     /// Delayed, and then replaced by a message after a damaged frame. The cluster may have refused that message.
     Replaced,
-    /// In an open transaction.
+    /// In an open transaction, or in one whose commit a damaged frame may have had.
     InTransaction,
     /// A dead letter.
     DeadLetter {
@@ -374,7 +374,7 @@ impl Salvage {
                 Some(damage) => damaged::save(group, &self.catalog, replica, (&piece, damage), visit),
             };
             match applied {
-                Ok(ControlFlow::Continue(())) => self.visit_replaced(group, replica, &mut records, visit),
+                Ok(ControlFlow::Continue(())) => self.visit_discarded(group, replica, &mut records, visit),
                 Ok(ended) => ended,
                 Err(error) => {
                     failure = Some(error);
@@ -386,8 +386,8 @@ impl Salvage {
         failure.map_or(Ok(()), |source| Err(failed(group, source)))
     }
 
-    /// Visits the delayed messages that the last frame has replaced: see [`MessageState::Replaced`].
-    fn visit_replaced(
+    /// Visits the messages that the last frame has discarded, if a damaged frame came before it.
+    fn visit_discarded(
         &self,
         group: RaftGroupId,
         replica: &mut Replica,
@@ -395,11 +395,15 @@ impl Salvage {
         visit: &mut FoundVisitor<'_>,
     ) -> ControlFlow<()> {
         let Replica::Broker(machine) = replica else { return ControlFlow::Continue(()) };
-        let replaced = machine.take_replaced_timers();
+        let discarded = machine.take_discarded();
         let (catalog, readers, tables) = (&*self.catalog, &rows::Readers::new(), replica.tables());
         let mut rows = rows::Rows { group, catalog, readers, tables, log, are_offsets_exact: false };
-        replaced.iter().try_for_each(|timer| {
-            visit(rows.message((timer.queue, None, None), &timer.entry, MessageState::Replaced, None))
+        discarded.iter().try_for_each(|(message, discard)| {
+            let state = match discard {
+                Discard::Replaced => MessageState::Replaced,
+                Discard::Uncommitted => MessageState::InTransaction,
+            };
+            visit(rows.message((message.queue, None, None), &message.entry, state, None))
         })
     }
 

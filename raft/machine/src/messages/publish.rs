@@ -13,7 +13,7 @@ use crate::hash::reused_id_hash;
 use crate::names::{QueueOffset, TopicId};
 use crate::outcome::Outcome;
 use crate::request::{BusinessKey, MessageLocation, PublishOptions, Published, Rejection};
-use crate::{Machine, MachineFailure};
+use crate::{Discard, Machine, MachineFailure};
 
 /// The refusal of a message for a copy of another cluster's topic.
 pub(crate) const WRITTEN_BY_MIRROR: &str = "the topic is a copy of another cluster's, and takes no other messages until it is promoted (`ledgermq mirror promote`)";
@@ -55,7 +55,7 @@ impl<T: TableStore> Machine<T> {
             match replaced {
                 Some(_) if planted(PlantedBug::ReplacedTimerStays) => {}
                 Some(row) => {
-                    self.replaced_timers.extend(self.accepts_all.then_some(row.message));
+                    self.note_discarded(row.message, Discard::Replaced);
                     self.cancel_timer(&row)?;
                 }
                 None => self.add_to_backlog(command.queue.topic),

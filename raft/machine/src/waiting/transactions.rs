@@ -19,7 +19,7 @@ use crate::messages::pinned::PinnedRecords;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::outcome::Outcome;
 use crate::request::{BusinessKey, MessageLocation, Published, Rejection, Resolution};
-use crate::{Machine, MachineFailure, TransactionEnded};
+use crate::{Discard, Machine, MachineFailure, TransactionEnded};
 
 /// The stored offset of a commit that has repeated a delayed message. No queue has it.
 pub(crate) const NO_OFFSET: u64 = u64::MAX;
@@ -149,6 +149,9 @@ impl<T: TableStore> Machine<T> {
         let queue = queue_of(&row.message);
         let waited_ms = log_time_ms.saturating_sub(row.stored_ms);
         self.effects.transactions_ended.push(TransactionEnded { topic: queue.topic, resolution, waited_ms });
+        if resolution != Resolution::Commit {
+            self.note_discarded(row.message, Discard::Uncommitted);
+        }
         let (end, outcome) = match resolution {
             Resolution::Commit => {
                 let (queue, offset, duplicate) = self.commit(&row, repeats_delayed);
