@@ -1,19 +1,20 @@
 //! Users and their rules, in the terms of RocketMQ's ACL 1.0: a user is an account with [permissions](super::permissions).
 
-use std::collections::BTreeSet;
+use std::collections::{HashSet, VecDeque};
 
 use errors::ErrorText;
 use machine::access::Resource;
 use machine::limits::RULES_PER_USER_MAX;
 use proto::admin::admin_server::Admin;
-use proto::admin::{AccessRule, SetRuleRequest, UpdateUserRequest, User};
+use proto::admin::{AccessRule, UpdateUserRequest, User};
 use serde::Serialize;
 use serde_json::json;
 use tonic::Status;
 
 use super::permissions::{Kind, Part, Permission, parts, same};
+use super::replace::{Step, steps};
 use super::topics::data_version;
-use super::users::{add, list, list_confirmed, optional, remove, remove_rules};
+use super::users::{add, execute, list, list_confirmed, optional, remove};
 use super::{Call, fastjson};
 use crate::commands::{Refusal, Reply};
 
@@ -83,8 +84,8 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     let changes: Vec<Part> =
         wanted.into_iter().flat_map(|(kind, default, listed)| parts(kind, &rules, default, listed)).collect();
     // Each change is a command of its own, and none is undone. So all checks come before the first change.
-    check_user(call, name, &users)
-        .and_then(|()| check_rules(name, &rules, &changes))
+    let planned = check_user(call, name, &users)
+        .and_then(|()| plan(name, &rules, &changes))
         .map_err(|why| Status::invalid_argument(why.to_string()))?;
 
     // A new secret ends the rights of a request that the old secret has signed. So the caller's own user changes last.
@@ -92,9 +93,7 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     if !is_own {
         set_user(call, name).await?;
     }
-    for part in changes {
-        change(call, name, &rules, part).await?;
-    }
+    execute(call, name, planned).await?;
     if is_own {
         set_user(call, name).await?;
     }
@@ -114,22 +113,36 @@ fn check_user(call: &Call<'_>, name: &str, users: &[User]) -> Result<(), ErrorTe
     }
 }
 
-/// Checks the resource of each new rule, and the number of rules after each change.
-fn check_rules(name: &str, rules: &[AccessRule], changes: &[Part]) -> Result<(), ErrorText> {
-    let mut held: BTreeSet<(&str, bool)> =
-        rules.iter().map(|rule| (rule.resource.as_str(), rule.deny)).collect();
-    for part in changes {
-        let key = (part.resource.as_str(), part.deny);
-        if part.rule(rules).is_none() {
-            held.remove(&key);
-            continue;
+/// The steps of the changes. Checks the resource of each new rule, and the number of rules after each step.
+fn plan(name: &str, rules: &[AccessRule], changes: &[Part]) -> Result<Vec<Step>, ErrorText> {
+    let asked: Vec<AccessRule> = changes.iter().filter_map(|part| part.rule(rules)).collect();
+    let replaced: HashSet<String> = changes.iter().map(|part| part.resource.clone()).collect();
+    let mut waiting = VecDeque::from(steps(rules, &asked, &replaced));
+    let mut held: HashSet<(String, bool)> =
+        rules.iter().map(|rule| (rule.resource.clone(), rule.deny)).collect();
+    let mut planned = Vec::new();
+    while let Some(step) = waiting.pop_front() {
+        match &step {
+            Step::Remove(rule) => {
+                held.remove(&(rule.resource.clone(), rule.deny));
+            }
+            Step::Set(rule) if rules.iter().any(|known| same(known, rule)) => continue,
+            Step::Set(rule) => {
+                rule.resource.parse::<Resource>()?;
+                if held.insert((rule.resource.clone(), rule.deny)) && held.len() > RULES_PER_USER_MAX {
+                    // There is no room for both the old and the new rules, so an old one goes early.
+                    let at = waiting.iter().position(|later| matches!(later, Step::Remove(_)));
+                    let Some(Step::Remove(old)) = at.and_then(|at| waiting.remove(at)) else {
+                        return Err(errors::rules_many(name, RULES_PER_USER_MAX));
+                    };
+                    held.remove(&(old.resource.clone(), old.deny));
+                    planned.push(Step::Remove(old));
+                }
+            }
         }
-        part.resource.parse::<Resource>()?;
-        if held.insert(key) && held.len() > RULES_PER_USER_MAX {
-            return Err(errors::rules_many(name, RULES_PER_USER_MAX));
-        }
+        planned.push(step);
     }
-    Ok(())
+    Ok(planned)
 }
 
 /// Creates the user of an account, or changes its secret and role.
@@ -144,21 +157,6 @@ async fn set_user(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
         return Err(Refusal::parameter(format!("the new account {name} needs a secretKey")));
     } else {
         add(call, name, secret, admin).await?;
-    }
-    Ok(())
-}
-
-async fn change(call: &Call<'_>, user: &str, rules: &[AccessRule], part: Part) -> Result<(), Refusal> {
-    let Some(rule) = part.rule(rules) else {
-        let exists = rules.iter().any(|rule| rule.resource == part.resource && rule.deny == part.deny);
-        return match exists {
-            true => remove_rules(call, user, part.resource, Some(part.deny)).await,
-            false => Ok(()),
-        };
-    };
-    if !rules.iter().any(|known| same(known, &rule)) {
-        let asked = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
-        call.service().set_rule(call.request(asked)).await?;
     }
     Ok(())
 }
@@ -186,6 +184,40 @@ fn check_addresses(addresses: &str) -> Result<(), Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn topic_rule(name: &str, deny: bool) -> AccessRule {
+        let actions = vec!["publish".to_owned()];
+        AccessRule { resource: format!("topic:{name}"), actions, sources: Vec::new(), deny }
+    }
+
+    /// The steps to a list of permissions for topics. `None` if it is refused.
+    fn told(rules: &[AccessRule], listed: &str) -> Option<Vec<String>> {
+        let changes = parts(Kind::Topic, rules, None, Some(Kind::Topic.read(listed).unwrap()));
+        let tell = |step: Step| {
+            let (verb, rule) = match step {
+                Step::Set(rule) => ("set", rule),
+                Step::Remove(rule) => ("remove", rule),
+            };
+            format!("{verb} {} {}", if rule.deny { "deny" } else { "allow" }, rule.resource)
+        };
+        Some(plan("shop", rules, &changes).ok()?.into_iter().map(tell).collect())
+    }
+
+    #[test]
+    fn the_denials_of_an_account_begin_first_and_end_last() {
+        assert_eq!(told(&[], "p*=PUB|SUB,pay=DENY").unwrap(), ["set deny topic:pay", "set allow topic:p*"]);
+        let held = [topic_rule("shop%pay", true), topic_rule("shop*", false)];
+        assert_eq!(told(&held, "").unwrap(), ["remove allow topic:shop*", "remove deny topic:shop%pay"]);
+    }
+
+    #[test]
+    fn a_full_account_can_exchange_a_rule() {
+        let other = |n: usize| AccessRule { resource: format!("group:g{n}"), ..topic_rule("", false) };
+        let mut held: Vec<AccessRule> = (1..RULES_PER_USER_MAX).map(other).collect();
+        held.push(topic_rule("pay", true));
+        assert_eq!(told(&held, "pay=PUB|SUB").unwrap(), ["remove deny topic:pay", "set allow topic:pay"]);
+        assert_eq!(told(&held, "pay=PUB"), None);
+    }
 
     #[test]
     fn an_account_has_this_form() {

@@ -165,9 +165,6 @@ impl Part {
 }
 
 /// The changes of an account's rules. The default permission stays if it is not given; a list replaces all permissions of its kind.
-///
-/// Each change is a command of its own. Those that deny come first, so nothing is allowed for a moment that neither the old nor the
-/// new permissions allow.
 pub(super) fn parts(
     kind: Kind,
     rules: &[AccessRule],

@@ -1,4 +1,4 @@
-//! The order in which `createAcl` and `updateAcl` replace rules.
+//! The order in which a request changes several rules.
 //!
 //! Each step is a command of its own, and the request can end after any of them. So no step may allow what both the old and the
 //! new rules forbid.
@@ -23,10 +23,12 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
         asked.iter().rev().filter(|rule| keys.insert((rule.resource.clone(), rule.deny))).collect();
     last.reverse();
 
-    let (mut closing, mut allowing, mut opening) = (Vec::new(), Vec::new(), Vec::new());
+    // An old rule that allows goes after the new ones have come, so that a client keeps a right that both give it.
+    let (mut closing, mut allowing, mut outdated, mut opening) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for old in held {
         if replaced.contains(&old.resource) && !keys.contains(&(old.resource.clone(), old.deny)) {
-            let phase = if old.deny { &mut opening } else { &mut closing };
+            let phase = if old.deny { &mut opening } else { &mut outdated };
             phase.push(Step::Remove(old.clone()));
         }
     }
@@ -44,7 +46,7 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
             closing.push(set);
         }
     }
-    closing.into_iter().chain(allowing).chain(opening).collect()
+    closing.into_iter().chain(allowing).chain(outdated).chain(opening).collect()
 }
 
 /// Whether a rule names all actions and addresses of another.
@@ -61,7 +63,7 @@ fn joined(new: &AccessRule, old: &AccessRule) -> AccessRule {
     if new.sources.is_empty() || old.sources.is_empty() {
         rule.sources.clear();
     } else {
-        rule.sources.extend_from_slice(&old.sources);
+        rule.sources.extend(old.sources.iter().filter(|it| !new.sources.contains(it)).cloned());
     }
     rule
 }
@@ -103,11 +105,11 @@ mod tests {
         let replaced: HashSet<String> = asked.iter().map(|rule| rule.resource.clone()).collect();
         let found: Vec<String> = steps(&held, &asked, &replaced).iter().map(told).collect();
         let expected = [
-            "remove allow b publish",
             "set deny b Sub",
             "set deny c Sub,publish",
             "set deny d Pub",
             "set allow a Pub",
+            "remove allow b publish",
             "remove deny a publish",
             "set deny c Sub",
         ];

@@ -292,7 +292,27 @@ pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     admin::check_rules(call.broker(), call.caller, user, &rules, call.deadline).await?;
     // The check has confirmed the catalog.
     let held: Vec<AccessRule> = list(call, user).await?.into_iter().flat_map(|user| user.rules).collect();
-    for step in steps(&held, &rules, &replaced) {
+    execute(call, user, steps(&held, &rules, &replaced)).await?;
+    Ok(Reply::done())
+}
+
+/// Deletes the rules of a user for one resource, or all of them.
+pub async fn delete_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (user, named) = (user_of(call.text("subject")?), optional(call, "resource"));
+    if named.is_empty() {
+        let users = list_confirmed(call, user).await?;
+        let held: Vec<AccessRule> = users.into_iter().flat_map(|user| user.rules).collect();
+        let all: HashSet<String> = held.iter().map(|rule| rule.resource.clone()).collect();
+        execute(call, user, steps(&held, &[], &all)).await?;
+    } else {
+        remove_rules(call, user, resource(named), None).await?;
+    }
+    Ok(Reply::done())
+}
+
+/// Executes the steps in their order.
+pub(super) async fn execute(call: &Call<'_>, user: &str, steps: Vec<Step>) -> Result<(), Refusal> {
+    for step in steps {
         match step {
             Step::Set(rule) => {
                 let rule = SetRuleRequest { user: user.to_owned(), rule: Some(rule), ..Default::default() };
@@ -301,30 +321,11 @@ pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
             Step::Remove(rule) => remove_rules(call, user, rule.resource, Some(rule.deny)).await?,
         }
     }
-    Ok(Reply::done())
-}
-
-/// Deletes the rules of a user for one resource, or all of them.
-pub async fn delete_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let (user, named) = (user_of(call.text("subject")?), optional(call, "resource"));
-    let resources = match named {
-        "" => {
-            let rules = list_confirmed(call, user).await?.into_iter().flat_map(|user| user.rules);
-            let mut resources: Vec<String> = rules.map(|rule| rule.resource).collect();
-            resources.sort_unstable();
-            resources.dedup();
-            resources
-        }
-        named => vec![resource(named)],
-    };
-    for resource in resources {
-        remove_rules(call, user, resource, None).await?;
-    }
-    Ok(Reply::done())
+    Ok(())
 }
 
 /// Deletes the rules of a user for a resource, if there are any. `deny`: only those that deny, or only those that allow.
-pub(super) async fn remove_rules(
+async fn remove_rules(
     call: &Call<'_>,
     user: &str,
     resource: String,
