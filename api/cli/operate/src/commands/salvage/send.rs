@@ -104,7 +104,7 @@ impl NotSent {
     pub(super) fn sentence(&self) -> String {
         let counts = [
             (self.dead_letters, "dead letters"),
-            (self.in_transactions, "messages of open transactions"),
+            (self.in_transactions, "messages of transactions without a known commit"),
             (self.replaced_timers, "delayed messages that were replaced after a damaged entry"),
             (self.outdated, "outdated messages of compacted topics"),
             (self.order_unknown, "messages of compacted topics whose keys may have newer values there"),

@@ -130,7 +130,7 @@ fn plan(name: &str, rules: &[AccessRule], changes: &[Part]) -> Result<Vec<Step>,
             Step::Set(rule) => {
                 rule.resource.parse::<Resource>()?;
                 if held.insert((rule.resource.clone(), rule.deny)) && held.len() > RULES_PER_USER_MAX {
-                    // There is no room for both the old and the new rules, so an old one goes early.
+                    // There is no room for both the old and the new rules, so an old one is removed early.
                     let at = waiting.iter().position(|later| matches!(later, Step::Remove(_)));
                     let Some(Step::Remove(old)) = at.and_then(|at| waiting.remove(at)) else {
                         return Err(errors::rules_many(name, RULES_PER_USER_MAX));

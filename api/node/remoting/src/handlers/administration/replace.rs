@@ -23,7 +23,7 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
         asked.iter().rev().filter(|rule| keys.insert((rule.resource.clone(), rule.deny))).collect();
     last.reverse();
 
-    // An old rule that allows goes after the new ones have come, so that a client keeps a right that both give it.
+    // Old allowing rules are removed after the new ones are set, so that an action is not left without one.
     let (mut closing, mut allowing, mut outdated, mut opening) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for old in held {
@@ -39,7 +39,7 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
         } else if let Some(old) = held.iter().find(|old| old.deny && old.resource == new.resource)
             && !covers(new, old)
         {
-            // The old denial must hold until all other rules are in place.
+            // The old denial must apply until all other rules are in place.
             closing.push(Step::Set(joined(new, old)));
             opening.push(set);
         } else {

@@ -94,7 +94,7 @@ impl AclInfo {
         (!entries.is_empty()).then(|| AclInfo { policies: vec![Policy { entries, policy_type }], subject })
     }
 
-    /// The resources whose old rules go. In RocketMQ, an entry of the policy `Default` never replaces an ordinary one.
+    /// The resources whose old rules are removed. In RocketMQ, an entry of the policy `Default` never replaces an ordinary one.
     fn replaced(&self) -> HashSet<String> {
         let is_default = |kind: &str| kind.eq_ignore_ascii_case("Default");
         let custom =
