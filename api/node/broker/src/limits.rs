@@ -128,8 +128,6 @@ pub const COMMITS_AT_ONCE: usize = 64;
 pub const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// A written offset is remembered for this time, so that a repeated commit costs nothing.
 pub const COMMIT_KEPT: Duration = Duration::from_secs(60);
-/// A commit counts as the last one of a consumer if that consumer stops within this time.
-pub const LAST_COMMIT_AGE_MAX: Duration = Duration::from_secs(5);
 /// A node that has not run for this time was frozen. It must be well above [`COMMIT_INTERVAL`].
 pub const FREEZE_MIN_MS: u64 = 3_000;
 /// For this time after a freeze, a commit may be one that has waited in a socket.

@@ -62,26 +62,27 @@ async fn the_offset_of_a_running_consumer_skips_nothing_in_a_new_topic_with_the_
 }
 
 #[tokio::test]
-async fn the_last_commit_of_a_consumer_counts_although_this_node_has_written_its_offset_before() {
+async fn a_repeated_commit_moves_a_cursor_forward_but_not_back() {
     let server = Server::start().await;
     let remoting = serve(&server).await;
     let mut client = Older::connect(remoting.broker, "c").await;
     create_orders(&server, &mut client).await;
-    client.joins("g", "orders", "*").await.ok();
-    let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
-    let commit = [&place[..], &[("commitOffset", "2")]].concat();
-    client.call(code::COMMIT, &commit, b"").await.ok();
+    for (name, moved_to, expected) in [("behind", StartFrom::First, "1"), ("ahead", StartFrom::Last, "2")] {
+        client.joins(name, "orders", "*").await.ok();
+        let place = [("consumerGroup", name), ("topic", "orders"), ("queueId", "0")];
+        let commit = [&place[..], &[("commitOffset", "1")]].concat();
+        client.call(code::COMMIT, &commit, b"").await.ok();
 
-    // The edge does not see this change, as if another node had made it.
-    let catalog = server.node.catalog();
-    let (topic, group) = (&catalog.topics["orders"], &catalog.consumers["g"]);
-    server.node.offsets().reset(group, topic, StartFrom::First, test_deadline()).await.expect("reset");
-    // In the millisecond of the reset, a commit is still late.
-    let reset_ms = raft::clock::now_ms();
-    while raft::clock::now_ms() == reset_ms {
-        tokio::task::yield_now().await;
+        // The edge does not see this change, as if another node had made it.
+        let catalog = server.node.catalog();
+        let (topic, group) = (&catalog.topics["orders"], &catalog.consumers[name]);
+        server.node.offsets().reset(group, topic, moved_to, test_deadline()).await.expect("reset");
+        // In the millisecond of the reset, a commit is still late.
+        let reset_ms = raft::clock::now_ms();
+        while raft::clock::now_ms() == reset_ms {
+            tokio::task::yield_now().await;
+        }
+        client.tell_together(&[(code::COMMIT, &commit)]).await;
+        assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), expected, "{name}");
     }
-    client.tell_together(&[(code::COMMIT, &commit)]).await;
-    client.call(code::UNREGISTER, &[("clientID", "c"), ("consumerGroup", "g")], b"").await.ok();
-    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2");
 }

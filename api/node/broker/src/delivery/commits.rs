@@ -1,7 +1,8 @@
 //! Offsets that consumers commit. Most commits expect no answer, and repeat the last one. So this node writes the latest offset
-//! of a queue in the background, and only if it is new. While a broker group has no leader, the offsets wait. A
-//! protocol that commits in this way runs [`Commits::run`]. The state machine rejects an offset that has waited beyond a later
-//! change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic, its consumer group or its broker group.
+//! of a queue in the background, and only if it is new, or if the cursor is behind it. While a broker group has no leader, the
+//! offsets wait. A protocol that commits in this way runs [`Commits::run`]. The state machine rejects an offset that has waited beyond
+//! a later change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic, its consumer group or its broker
+//! group.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,8 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::freezes::Freezes;
 use crate::limits::{
-    COMMIT_BEFORE_CREATION_MS, COMMIT_INTERVAL, COMMIT_KEPT, COMMITS_AT_ONCE, COMMITS_MAX,
-    LAST_COMMIT_AGE_MAX, OFFSET_WAIT,
+    COMMIT_BEFORE_CREATION_MS, COMMIT_INTERVAL, COMMIT_KEPT, COMMITS_AT_ONCE, COMMITS_MAX, OFFSET_WAIT,
 };
 use crate::{Broker, ended};
 
@@ -52,11 +52,22 @@ struct Commit {
     offset: u64,
     /// The last offset that was written.
     written: Option<u64>,
+    /// Whether the client has committed outside of a pull since. A late commit through another node may have moved the cursor back
+    /// meanwhile, so even a repeat must be compared with the cursor.
+    is_urgent: bool,
     at: Instant,
     arrival: Arrival,
 }
 
 impl Commit {
+    fn is_repeat(&self) -> bool {
+        self.written == Some(self.offset)
+    }
+
+    fn waits(&self) -> bool {
+        self.is_urgent || !self.is_repeat()
+    }
+
     /// The topic and the consumer group, unless they, the subscription or the broker group have ended since the commit arrived.
     fn find<'c>(&self, catalog: &'c Catalog, key: &Key) -> Option<(&'c ConsumerGroup, &'c Topic)> {
         let (group, topic) = (catalog.consumers.get(&key.0)?, catalog.topics.get(&key.1)?);
@@ -93,11 +104,13 @@ impl Commits {
     /// Notes a commit, which is written soon. Returns false if too many wait: then the caller must write it.
     pub(crate) fn note(&self, key: Key, target: Target, offset: u64, at_once: bool) -> bool {
         let arrival = Arrival { is_deferred: true, ..self.arrival() };
-        let new = Commit { target, offset, written: None, at: Instant::now(), arrival };
+        let new = Commit { target, offset, written: None, is_urgent: at_once, at: Instant::now(), arrival };
         let mut latest = self.lock();
         let has_room = latest.len() < COMMITS_MAX;
         match latest.get_mut(&key) {
-            Some(commit) if commit.target == target => *commit = Commit { written: commit.written, ..new },
+            Some(commit) if commit.target == target => {
+                *commit = Commit { written: commit.written, is_urgent: at_once || commit.is_urgent, ..new }
+            }
             Some(commit) => *commit = new,
             None if has_room => drop(latest.insert(key, new)),
             None => return false,
@@ -122,7 +135,7 @@ impl Commits {
     fn waiting(&self, key: &Key) -> Option<u64> {
         let mut latest = self.lock();
         let commit = latest.get(key)?;
-        if commit.written != Some(commit.offset) {
+        if commit.waits() {
             return Some(commit.offset);
         }
         latest.remove(key);
@@ -173,18 +186,6 @@ impl Commits {
         self.write_waiting(broker, Some(group), OFFSET_WAIT).await;
     }
 
-    /// As [`Commits::write_of`], when a consumer stops. Its last commits are written even if they repeat earlier ones: a commit
-    /// through another node may have moved the cursor since, and no later commit would correct that.
-    pub async fn write_last_of(&self, broker: &Broker, group: &str) {
-        let now = Instant::now();
-        for ((of, ..), commit) in self.lock().iter_mut() {
-            if of == group && now.saturating_duration_since(commit.at) < LAST_COMMIT_AGE_MAX {
-                commit.written = None;
-            }
-        }
-        self.write_of(broker, group).await;
-    }
-
     /// `wait`: how long a broker group may have no leader. Later commits of all broker groups wait until this call ends.
     async fn write_waiting(&self, broker: &Broker, of: Option<&str>, wait: Duration) {
         let _turn = self.writing.lock().await;
@@ -192,13 +193,10 @@ impl Commits {
         let deadline = now + wait;
         let waiting: Vec<(Key, Commit)> = {
             let mut latest = self.lock();
-            latest.retain(|_, commit| {
-                commit.written != Some(commit.offset)
-                    || now.saturating_duration_since(commit.at) < COMMIT_KEPT
-            });
+            latest
+                .retain(|_, commit| commit.waits() || now.saturating_duration_since(commit.at) < COMMIT_KEPT);
             let is_wanted = |(group, ..): &Key| of.is_none_or(|of| of == group);
-            let waiting =
-                latest.iter().filter(|(key, commit)| is_wanted(key) && commit.written != Some(commit.offset));
+            let waiting = latest.iter().filter(|(key, commit)| is_wanted(key) && commit.waits());
             waiting.map(|(key, commit)| (key.clone(), *commit)).collect()
         };
         let writing = |key: Key, commit: Commit| async move {
@@ -207,7 +205,7 @@ impl Commits {
                 tracing::debug!(group = key.0, topic = key.1, "a commit has outlived its subscription");
                 return self.rejected(&key, commit);
             };
-            match write(broker, found, key.2, commit.offset, commit.arrival, deadline).await {
+            match write_if_needed(broker, found, key.2, commit, deadline).await {
                 Ok(()) => self.written(&key, commit.target, commit.offset),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
@@ -230,6 +228,7 @@ impl Commits {
     pub(crate) fn written(&self, key: &Key, target: Target, offset: u64) {
         if let Some(commit) = self.lock().get_mut(key) {
             commit.written = (commit.target == target).then_some(offset);
+            commit.is_urgent = false;
         }
     }
 
@@ -259,6 +258,23 @@ pub(crate) async fn watch_freezes(broker: Arc<Broker>) {
 async fn run_each(by_broker_group: Vec<Vec<BoxFuture<'_, ()>>>) {
     let all = by_broker_group.into_iter();
     join_all(all.map(|writes| stream::iter(writes).buffer_unordered(COMMITS_AT_ONCE).collect::<()>())).await;
+}
+
+/// As [`write`], but a repeat only moves the cursor forward. Its client may have lost the queue to one that has read further.
+async fn write_if_needed(
+    broker: &Broker,
+    (consumer, topic): (&ConsumerGroup, &Topic),
+    queue: u32,
+    commit: Commit,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    if commit.is_repeat() {
+        let state = broker.node.offsets().cursor(topic, queue, Some(consumer.id), deadline).await?.state;
+        if commit.offset <= state.next || commit.offset > state.end {
+            return Ok(());
+        }
+    }
+    write(broker, (consumer, topic), queue, commit.offset, commit.arrival, deadline).await
 }
 
 /// Commits an offset. Without an earlier read, that subscribes the consumer group.

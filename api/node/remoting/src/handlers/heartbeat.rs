@@ -143,8 +143,7 @@ pub async fn unregister(
     }
     if let Some(group) = fields.get("consumerGroup") {
         // The client does not wait longer, and the offsets are written later.
-        let _ =
-            timeout(LAST_COMMITS_WAIT, handler.broker.commits.write_last_of(&handler.broker, group)).await;
+        let _ = timeout(LAST_COMMITS_WAIT, handler.broker.commits.write_of(&handler.broker, group)).await;
         handler.members.leave(group, client_id, handler.broker.access.user_of(caller).as_ref());
     }
     Ok(Reply::done())
