@@ -117,7 +117,7 @@ fn no_repeat_after_the_deduplication_window_goes_unnoticed() {
     sent.next().unwrap().unwrap();
     shell.ends(0, "ledgermq receive imported -g g --wait 60s");
 
-    let signal = |name: &str| shell.ends(0, &format!("kill -{name} {}", node.child.id()));
+    let signal = |name: &str| testkit::signal(node.child.id(), name);
     signal("STOP");
     write(2);
     // The end of the import shows that the commands have had time to read their line.
