@@ -211,6 +211,11 @@ mod tests {
     }
 
     #[test]
+    fn the_exception_to_a_denial_comes_before_it() {
+        assert_eq!(told(&[], "p*=DENY,pay=PUB|SUB").unwrap(), ["set allow topic:pay", "set deny topic:p*"]);
+    }
+
+    #[test]
     fn a_full_account_can_exchange_a_rule() {
         let other = |n: usize| AccessRule { resource: format!("group:g{n}"), ..topic_rule("", false) };
         let mut held: Vec<AccessRule> = (1..RULES_PER_USER_MAX).map(other).collect();

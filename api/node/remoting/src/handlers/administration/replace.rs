@@ -1,11 +1,13 @@
 //! The order in which a request changes several rules.
 //!
 //! Each step is a command of its own, and the request can end after any of them. So no step may allow what both the old and the
-//! new rules forbid.
+//! new rules forbid, and none should forbid what both allow. As in `ledgermq apply`, rules grow in descending precedence, and then
+//! shrink in ascending precedence.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use machine::access::Action;
+use machine::access::{Action, Resource};
 use proto::admin::AccessRule;
 
 /// A change of one rule.
@@ -23,30 +25,35 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
         asked.iter().rev().filter(|rule| keys.insert((rule.resource.clone(), rule.deny))).collect();
     last.reverse();
 
-    // Old allowing rules are removed after the new ones are set, so that an action is not left without one.
-    let (mut closing, mut allowing, mut outdated, mut opening) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let (mut growing, mut exchanged, mut shrinking) = (Vec::new(), Vec::new(), Vec::new());
     for old in held {
         if replaced.contains(&old.resource) && !keys.contains(&(old.resource.clone(), old.deny)) {
-            let phase = if old.deny { &mut opening } else { &mut outdated };
-            phase.push(Step::Remove(old.clone()));
+            shrinking.push(Step::Remove(old.clone()));
         }
     }
     for new in last {
         let set = Step::Set(new.clone());
-        if !new.deny {
-            allowing.push(set);
-        } else if let Some(old) = held.iter().find(|old| old.deny && old.resource == new.resource)
-            && !covers(new, old)
-        {
-            // The old denial must apply until all other rules are in place.
-            closing.push(Step::Set(joined(new, old)));
-            opening.push(set);
-        } else {
-            closing.push(set);
+        let old = held.iter().find(|old| old.deny == new.deny && old.resource == new.resource);
+        match old.filter(|old| !covers(new, old)) {
+            None => growing.push(set),
+            Some(old) if covers(old, new) => shrinking.push(set),
+            Some(old) if new.deny => {
+                growing.push(Step::Set(joined(new, old)));
+                shrinking.push(set);
+            }
+            // Joined, it could allow the old actions from the new addresses.
+            Some(_) => exchanged.push(set),
         }
     }
-    closing.into_iter().chain(allowing).chain(outdated).chain(opening).collect()
+    growing.sort_by_cached_key(|step| Reverse(precedence(step)));
+    shrinking.sort_by_cached_key(precedence);
+    growing.into_iter().chain(exchanged).chain(shrinking).collect()
+}
+
+/// Of the rules that match a request, the one with the highest precedence decides.
+fn precedence(step: &Step) -> impl Ord + use<> {
+    let (Step::Set(rule) | Step::Remove(rule)) = step;
+    (rule.resource.parse::<Resource>().ok().map(|resource| resource.rank()), rule.deny)
 }
 
 /// Whether a rule names all actions and addresses of another.
