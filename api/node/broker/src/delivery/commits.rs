@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, StreamExt};
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::command::Arrival;
+use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
 use machine::request::{Rejection, RequestError};
 use tokio::sync::Notify;
@@ -269,6 +270,10 @@ async fn write_if_needed(
     deadline: Instant,
 ) -> Result<(), RequestError> {
     if commit.is_repeat() {
+        // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
+        if broker.node.catalog().feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
+            return Ok(());
+        }
         let state = broker.node.offsets().cursor(topic, queue, Some(consumer.id), deadline).await?.state;
         if commit.offset <= state.next || commit.offset > state.end {
             return Ok(());
