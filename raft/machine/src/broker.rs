@@ -11,11 +11,11 @@ use store::tables::consumers::cursor::CursorRow;
 use store::tables::consumers::lease;
 use store::tables::pinned::Floor;
 use store::tables::queues::deleted::Deleted;
-use store::tables::waiting::pending::Pending;
 use store::tables::{RowKind, TableStore};
 
 use super::progress::Progress;
 use super::{AppliedFrame, Effects, FRAME_HEADER_BYTES, FrameContext, MachineFailure, StateMachine};
+use crate::after_damage::AfterDamage;
 use crate::command::{Command, CommandError, Commands};
 use crate::deliveries::acknowledged_window::AcknowledgedWindow;
 use crate::deliveries::cursor::{Cursor, CursorKey};
@@ -87,8 +87,7 @@ pub struct Machine<T> {
     pub(crate) accepts_all: bool,
     /// See [`Machine::skip_spreads`].
     pub(crate) skips_spreads: bool,
-    /// See [`Machine::take_discarded`].
-    pub(crate) discarded: Vec<(Pending, Discard)>,
+    pub(crate) after_damage: AfterDamage,
     pub(crate) keys: KeyIndex,
     pub(crate) journal: Journal,
     /// Cursors that the current frame has changed.
@@ -97,15 +96,6 @@ pub struct Machine<T> {
     pub(crate) effects: Effects,
     /// Number of commands in the last frame. The next one probably has about as many.
     last_count: usize,
-}
-
-/// The way in which a waiting message ends without reaching its queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Discard {
-    /// Another message has taken its timer key.
-    Replaced,
-    /// Its transaction was rolled back, or has expired.
-    Uncommitted,
 }
 
 impl<T: TableStore> Machine<T> {
@@ -136,7 +126,7 @@ impl<T: TableStore> Machine<T> {
             backlogs: BTreeMap::new(),
             accepts_all: false,
             skips_spreads: false,
-            discarded: Vec::new(),
+            after_damage: AfterDamage::default(),
             compacted: BTreeSet::new(),
             cursors: Cursors::default(),
             unacked_cursors: UnackedCursors::default(),
@@ -161,37 +151,6 @@ impl<T: TableStore> Machine<T> {
             machine.queues.set_tiered(topic);
         }
         Ok(machine)
-    }
-
-    /// Only for a salvage that has skipped a damaged frame. From now on no message is refused for a state that the lost commands may
-    /// have changed. The remaining refusals do not depend on them: a malformed command, a repeat, a deleted topic, a generation from
-    /// before a spread, a mirror's messages after a promotion, and a step whose job was acknowledged with a later lease.
-    ///
-    /// No message is deleted by its offset, because later messages take the offsets of lost ones. No lite topic expires, because a
-    /// lost command may have used it.
-    pub fn accept_all(&mut self) {
-        self.accepts_all = true;
-    }
-
-    /// Only after [`Machine::accept_all`], if a half message may be lost. Its transaction may have kept a spread from starting, so
-    /// from now on none starts.
-    pub fn skip_spreads(&mut self) {
-        self.skips_spreads = true;
-    }
-
-    /// The waiting messages that commands have discarded since [`Machine::accept_all`]. The cluster may have refused those commands,
-    /// so the salvage must take the messages after each frame, and save them.
-    pub fn take_discarded(&mut self) -> Vec<(Pending, Discard)> {
-        std::mem::take(&mut self.discarded)
-    }
-
-    pub(crate) fn note_discarded(&mut self, message: Pending, discard: Discard) {
-        self.discarded.extend(self.accepts_all.then_some((message, discard)));
-    }
-
-    /// False after [`Machine::accept_all`]: an acknowledgement may then name another message.
-    pub fn are_offsets_exact(&self) -> bool {
-        !self.accepts_all
     }
 
     fn load_cursors(&mut self) -> Result<(), MachineFailure> {
@@ -273,10 +232,15 @@ impl<T: TableStore> Machine<T> {
                 Ok(self.allow_deliveries(consumer, interval_ns, count))
             }
             Command::ReleaseDue { up_to_ms, max } => self.release_due(up_to_ms, max),
-            Command::Recall { due_ms, number, id } => self.recall(due_ms, number, id),
-            Command::EndTransaction { number, id, resolution, repeats_delayed } => {
-                Ok(self.end_transaction(number, id, resolution, repeats_delayed))
+            Command::Recall { due_ms, number, id } => {
+                self.recall(due_ms, self.after_damage.stored_number(number), id)
             }
+            Command::EndTransaction { number, id, resolution, repeats_delayed } => Ok(self.end_transaction(
+                self.after_damage.stored_number(number),
+                id,
+                resolution,
+                repeats_delayed,
+            )),
             Command::NoteChecks { numbers, again_after_ms, counted } => {
                 Ok(self.note_checks(&numbers, again_after_ms, counted))
             }

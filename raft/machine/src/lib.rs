@@ -13,6 +13,7 @@
 #[cfg(test)]
 mod above_limits;
 pub mod access;
+mod after_damage;
 mod broker;
 pub mod by_name;
 pub mod catalog;
@@ -53,7 +54,8 @@ use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::request::Resolution;
 
-pub use broker::{Discard, Machine};
+pub use after_damage::Discard;
+pub use broker::Machine;
 pub use deliveries::dead_letter::FoundDeadLetter;
 pub use deliveries::isolation::AttemptLimit;
 pub use deliveries::journal::JournalView;

@@ -255,6 +255,10 @@ pub const COMMIT_CLOCKS_DIFFER_MS: u64 = 5_000;
 /// lease numbers. Part of the format.
 pub const LEASES_PER_MS_MAX: u64 = 4096;
 
+/// Maximum repeats of delayed and half messages that a salvage remembers after a damaged frame. It forgets the oldest. A later
+/// commit or recall of that message may then have no effect, and the salvage saves the message as still waiting.
+pub const REPEATS_AFTER_DAMAGE_MAX: usize = 1_000_000;
+
 const _: () = assert!(FRAME_BODY_BYTES_MAX as u64 <= store::limits::FRAME_BODY_BYTES_MAX);
 const _: () = assert!(PARKED_MAX < UNACKED_MAX);
 const _: () = assert!(RECEIVE_MESSAGES_MAX <= RECEIVE_SCAN_MAX);

@@ -45,6 +45,7 @@ impl<T: TableStore> Machine<T> {
         std::mem::swap(&mut opened.progress, &mut self.progress);
         opened.accepts_all = self.accepts_all;
         opened.skips_spreads = self.skips_spreads;
+        std::mem::swap(&mut opened.after_damage, &mut self.after_damage);
         *self = opened;
 
         for key in self.keys_with_unacked() {

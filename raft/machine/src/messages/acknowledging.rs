@@ -36,7 +36,11 @@ impl<T: TableStore> Machine<T> {
             // A topic with a short window may have forgotten a message. Then its answer has the place of the first one.
             let first = Published { queue, place, duplicate: true };
             let each = messages.iter().map(|(_, it)| self.earlier(&it.message()).unwrap_or(first));
-            return Ok(Outcome::AllPublished(each.collect()));
+            let each: Vec<Published> = each.collect();
+            for ((at, message), first) in messages.iter().zip(&each) {
+                self.note_repeat(position + (u64::from(*at) + u64::from(message.record_at)), first);
+            }
+            return Ok(Outcome::AllPublished(each));
         }
         let has_ended = |lease: &LeaseRef| {
             let cursor = self.cursors.get(&lease.cursor());

@@ -91,6 +91,7 @@ impl<T: TableStore> Machine<T> {
             return rejected;
         }
         if let Some(first) = self.earlier(message) {
+            self.note_repeat(position, &first);
             return Outcome::Published(first);
         }
         let PublishOptions { business_key, timer_key, .. } = *message.options;

@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use machine::command::{
-    MirrorAppend, MirroredMessage, TakeOver, encode_fence_queues, encode_mirror_append, encode_publish,
-    encode_take_over,
+    MirrorAppend, MirroredMessage, TakeOver, encode_end_transaction, encode_fence_queues,
+    encode_mirror_append, encode_publish, encode_take_over,
 };
 use machine::handover::Lane;
+use machine::names::RaftGroupId;
 use machine::outcome::Outcome;
-use machine::request::Rejection;
+use machine::request::{MessageLocation, Rejection, Resolution, Transaction};
 use store::tables::MemoryTables;
 
 use crate::rig::Rig;
@@ -84,4 +85,18 @@ fn a_promotion_takes_over_each_message_after_a_lost_one_once() {
         apply(&mut rig, command.clone());
         assert_eq!(rig.machine.bounds(queue(0)), (0, 2));
     }
+}
+
+#[test]
+fn a_commit_finds_its_message_although_the_cluster_had_refused_the_first_try() {
+    let mut rig = after_damage();
+    let mut half = publish(0, 1, 0, 0);
+    half.options.check_after_ms = Some(60_000);
+    let Outcome::Published(first) = apply(&mut rig, encode_publish(&half)) else { panic!("not stored") };
+    let MessageLocation::Waiting(number) = first.place else { panic!("it does not wait") };
+    apply(&mut rig, encode_publish(&half));
+    let of_second = number + rig.frames[1].0.position.0 - rig.frames[0].0.position.0;
+    let transaction = Transaction { group: RaftGroupId(1), topic: TOPIC, number: of_second, id: 1 };
+    apply(&mut rig, encode_end_transaction(&transaction, Resolution::Commit));
+    assert_eq!(rig.machine.bounds(queue(0)), (0, 1));
 }
