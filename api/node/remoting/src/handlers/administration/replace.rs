@@ -31,17 +31,18 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
             shrinking.push(Step::Remove(old.clone()));
         }
     }
+    let is_only_change = last.len() == 1 && shrinking.is_empty();
     for new in last {
         let set = Step::Set(new.clone());
         let old = held.iter().find(|old| old.deny == new.deny && old.resource == new.resource);
         match old.filter(|old| !covers(new, old)) {
             None => growing.push(set),
             Some(old) if covers(old, new) => shrinking.push(set),
-            Some(old) if new.deny => {
+            Some(old) if !is_only_change && (new.deny || old.sources == new.sources) => {
                 growing.push(Step::Set(joined(new, old)));
                 shrinking.push(set);
             }
-            // Joined, it could allow the old actions from the new addresses.
+            // One change needs no order, and a joined rule could allow the old actions from the new addresses.
             Some(_) => exchanged.push(set),
         }
     }
@@ -91,6 +92,16 @@ mod tests {
         };
         let effect = if rule.deny { "deny" } else { "allow" };
         format!("{verb} {effect} {} {}", rule.resource, rule.actions.join(","))
+    }
+
+    #[test]
+    fn a_rule_is_joined_only_beside_other_changes() {
+        let held = [rule("topic:pay", false, "subscribe")];
+        let asked = [rule("topic:pay", false, "Pub"), rule("topic:p*", true, "Pub")];
+        let found = |asked| steps(&held, asked, &HashSet::new()).iter().map(told).collect::<Vec<_>>();
+        assert_eq!(found(&asked[..1]), ["set allow topic:pay Pub"]);
+        let joined = "set allow topic:pay Pub,subscribe";
+        assert_eq!(found(&asked[..]), [joined, "set deny topic:p* Pub", "set allow topic:pay Pub"]);
     }
 
     #[test]
