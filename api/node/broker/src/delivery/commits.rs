@@ -95,8 +95,9 @@ fn are_newer((group, topic): (&ConsumerGroup, &Topic), arrival: Arrival) -> bool
 pub struct Commits {
     // A mutex is enough: it is locked for each commit, never across an await.
     latest: Mutex<HashMap<Key, Commit>>,
-    /// Held while commits are written. Otherwise an earlier offset of a queue could be written after a later one.
-    writing: tokio::sync::Mutex<()>,
+    /// The lock of a broker group is held while its commits are written. Otherwise an earlier offset of a queue could be written after
+    /// a later one. Each has its own, so that one without a leader does not delay the others.
+    writing: Mutex<BTreeMap<Option<RaftGroupId>, Arc<tokio::sync::Mutex<()>>>>,
     hurry: Notify,
     freezes: Mutex<Freezes>,
 }
@@ -148,7 +149,7 @@ impl Commits {
     pub(crate) async fn flush(&self, broker: &Broker, key: &Key, deadline: Instant) {
         let Some(offset) = self.waiting(key) else { return };
         while Instant::now() < deadline {
-            // An attempt is short, because the commits of all other queues wait for its end.
+            // An attempt is short, because the commits of the broker group's other queues wait for its end.
             let end = deadline.min(Instant::now() + COMMIT_INTERVAL);
             let _ = timeout_at(end, Box::pin(self.write_of(broker, &key.0))).await;
             if self.waiting(key) != Some(offset) {
@@ -161,8 +162,14 @@ impl Commits {
     /// Forgets the commits of a consumer group in a topic, before a reset. One that is being written ends first: it must not follow
     /// the reset.
     pub async fn forget(&self, group: &str, topic: &str) {
-        let _turn = self.writing.lock().await;
-        self.lock().retain(|(of, at, _), _| of != group || at != topic);
+        let drop_all = || self.lock().retain(|(of, at, _), _| of != group || at != topic);
+        drop_all();
+        let turns: Vec<_> =
+            self.writing.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        for turn in turns {
+            drop(turn.lock().await);
+        }
+        drop_all();
     }
 
     /// Writes commits until the edge stops, and then the last ones.
@@ -187,20 +194,21 @@ impl Commits {
         self.write_waiting(broker, Some(group), OFFSET_WAIT).await;
     }
 
-    /// `wait`: how long a broker group may have no leader. Later commits of all broker groups wait until this call ends.
+    /// `wait`: how long a broker group may have no leader. Its later commits wait until then.
     async fn write_waiting(&self, broker: &Broker, of: Option<&str>, wait: Duration) {
-        let _turn = self.writing.lock().await;
         let now = Instant::now();
         let deadline = now + wait;
-        let waiting: Vec<(Key, Commit)> = {
+        let waiting: Vec<Key> = {
             let mut latest = self.lock();
             latest
                 .retain(|_, commit| commit.waits() || now.saturating_duration_since(commit.at) < COMMIT_KEPT);
             let is_wanted = |(group, ..): &Key| of.is_none_or(|of| of == group);
             let waiting = latest.iter().filter(|(key, commit)| is_wanted(key) && commit.waits());
-            waiting.map(|(key, commit)| (key.clone(), *commit)).collect()
+            waiting.map(|(key, _)| key.clone()).collect()
         };
-        let writing = |key: Key, commit: Commit| async move {
+        let writing = |key: Key| async move {
+            // The commit must be read under the lock of its broker group: it may have been written or replaced meanwhile.
+            let Some(commit) = self.lock().get(&key).copied().filter(Commit::waits) else { return };
             let catalog = broker.node.catalog();
             let Some(found) = commit.find(&catalog, &key) else {
                 tracing::debug!(group = key.0, topic = key.1, "a commit has outlived its subscription");
@@ -217,12 +225,29 @@ impl Commits {
         };
         let catalog = broker.node.catalog();
         let mut by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'_, ()>>> = BTreeMap::new();
-        for (key, commit) in waiting {
+        for key in waiting {
             let queues = catalog.topics.get(&key.1).map(|topic| &topic.queues);
             let holder = queues.and_then(|queues| queues.get(key.2 as usize)).copied();
-            by_broker_group.entry(holder).or_default().push(Box::pin(writing(key, commit)));
+            by_broker_group.entry(holder).or_default().push(Box::pin(writing(key)));
         }
-        run_each(by_broker_group.into_values().collect()).await;
+        self.run_each(by_broker_group).await;
+    }
+
+    /// Runs the writes of each broker group under its lock.
+    async fn run_each(&self, by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'_, ()>>>) {
+        let mut all: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for (holder, writes) in by_broker_group {
+            let turn = self.turn_of(holder);
+            all.push(Box::pin(async move {
+                let _turn = turn.lock().await;
+                stream::iter(writes).buffer_unordered(COMMITS_AT_ONCE).collect::<()>().await;
+            }));
+        }
+        join_all(all).await;
+    }
+
+    fn turn_of(&self, holder: Option<RaftGroupId>) -> Arc<tokio::sync::Mutex<()>> {
+        self.writing.lock().unwrap_or_else(PoisonError::into_inner).entry(holder).or_default().clone()
     }
 
     /// Notes that an offset is written.
@@ -253,12 +278,6 @@ pub(crate) async fn watch_freezes(broker: Arc<Broker>) {
         broker.commits.arrival();
         broker.stopping.run_until_cancelled(sleep(COMMIT_INTERVAL)).await;
     }
-}
-
-/// Writes commits, in a list for each broker group. One without a leader does not delay those of the others.
-async fn run_each(by_broker_group: Vec<Vec<BoxFuture<'_, ()>>>) {
-    let all = by_broker_group.into_iter();
-    join_all(all.map(|writes| stream::iter(writes).buffer_unordered(COMMITS_AT_ONCE).collect::<()>())).await;
 }
 
 /// As [`write`], but a repeat only moves the cursor forward. Its client may have lost the queue to one that has read further.
@@ -377,11 +396,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_group_without_a_leader_does_not_delay_the_others() {
+        let (commits, written) = (Commits::default(), &Mutex::new(Vec::new()));
+        let write = |group: u32| {
+            (Some(RaftGroupId(group)), vec![async move { written.lock().unwrap().push(group) }.boxed()])
+        };
         let stuck = (0..COMMITS_AT_ONCE).map(|_| std::future::pending().boxed()).collect();
-        let written = &Mutex::new(Vec::new());
-        let write = async { written.lock().unwrap().push(9) };
-        assert_eq!(run_each(vec![stuck, vec![write.boxed()]]).now_or_never(), None);
-        assert_eq!(*written.lock().unwrap(), [9]);
+        let mut first = commits.run_each([(Some(RaftGroupId(1)), stuck), write(2)].into()).boxed();
+        assert_eq!(first.as_mut().now_or_never(), None);
+        assert_eq!(commits.run_each([write(3)].into()).now_or_never(), Some(()));
+        assert_eq!(commits.run_each([write(1)].into()).now_or_never(), None, "it would overtake a write");
+        assert_eq!(*written.lock().unwrap(), [2, 3]);
     }
 
     #[tokio::test]
@@ -399,7 +423,7 @@ mod tests {
         assert!(commits.note(key(), TARGET, 9, false));
         commits.forget("g", "other").await;
         assert_eq!(commits.waiting(&key()), Some(9));
-        let writing = commits.writing.lock().await;
+        let writing = commits.turn_of(None).lock_owned().await;
         assert_eq!(commits.forget("g", "t").now_or_never(), None, "a commit would follow the reset");
         drop(writing);
         commits.forget("g", "t").await;
