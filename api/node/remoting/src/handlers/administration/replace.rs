@@ -38,11 +38,12 @@ pub(super) fn steps(held: &[AccessRule], asked: &[AccessRule], replaced: &HashSe
         match old.filter(|old| !covers(new, old)) {
             None => growing.push(set),
             Some(old) if covers(old, new) => shrinking.push(set),
-            Some(old) if !is_only_change && (new.deny || old.sources == new.sources) => {
+            Some(old) if !is_only_change && new.deny => {
                 growing.push(Step::Set(joined(new, old)));
                 shrinking.push(set);
             }
-            // One change needs no order, and a joined rule could allow the old actions from the new addresses.
+            // One change needs no order. An allowing rule is never joined: a stalled node could write that step late, and so
+            // restore a right that a repeat of the request has revoked.
             Some(_) => exchanged.push(set),
         }
     }
@@ -95,13 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_joined_only_beside_other_changes() {
-        let held = [rule("topic:pay", false, "subscribe")];
-        let asked = [rule("topic:pay", false, "Pub"), rule("topic:p*", true, "Pub")];
+    fn neither_an_only_change_nor_an_allowing_rule_is_joined() {
+        let held = [rule("a", true, "subscribe"), rule("b", false, "subscribe")];
+        let asked = [rule("a", true, "Pub"), rule("b", false, "Pub")];
         let found = |asked| steps(&held, asked, &HashSet::new()).iter().map(told).collect::<Vec<_>>();
-        assert_eq!(found(&asked[..1]), ["set allow topic:pay Pub"]);
-        let joined = "set allow topic:pay Pub,subscribe";
-        assert_eq!(found(&asked[..]), [joined, "set deny topic:p* Pub", "set allow topic:pay Pub"]);
+        assert_eq!(found(&asked[..1]), ["set deny a Pub"]);
+        assert_eq!(found(&asked[..]), ["set deny a Pub,subscribe", "set allow b Pub", "set deny a Pub"]);
     }
 
     #[test]
