@@ -161,6 +161,17 @@ fn salvage_keeps_a_skipped_message_in_the_copy_of_a_mirror() {
 }
 
 #[test]
+fn salvage_warns_that_a_work_queue_lacks_its_subscribers_at_the_target() {
+    let ((local, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
+    local.client(&["topic", "create", "jobs", "--queues", "1", "--keep", "unacknowledged"]).code(0);
+    local.client(&["send", "jobs", "--body", "job"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let (data, endpoint) = (data_of(&local, 1), target.endpoint_of(1));
+    let salvaged = ledgermq(&["log", "salvage", arg(&data), "--endpoint", &endpoint]).code(0);
+    assert!(salvaged.err.contains("ledgermq group subscribe GROUP jobs"), "{salvaged:?}");
+}
+
+#[test]
 fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let with_value = |body: &str| {
         let (local, _) = Local::start(1, 1);

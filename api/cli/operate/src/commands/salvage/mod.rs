@@ -141,7 +141,7 @@ impl SalvageArgs {
                  can replace a timer or a compacted value. The file of --to has the replaced messages, too",
             );
         }
-        for warning in sender.map(|sender| sender.keys.warnings()).unwrap_or_default() {
+        for warning in sender.map(Sender::warnings).unwrap_or_default() {
             note(&format!("warning: {warning}"));
         }
         match (copy.readable, sender.and_then(|sender| sender.not_sent.error())) {

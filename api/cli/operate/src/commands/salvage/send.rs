@@ -129,6 +129,8 @@ pub(super) struct Sender {
     created: BTreeSet<String>,
     /// Those that are compacted there.
     compacted: BTreeSet<String>,
+    /// Those that keep only unacknowledged messages there.
+    work_queues: BTreeSet<String>,
     timeout: Duration,
     /// Whether the values of compacted topics replace those at the broker, whatever their times are.
     overwrites: bool,
@@ -154,6 +156,7 @@ impl Sender {
             topics: catalog.topics.clone(),
             created: BTreeSet::new(),
             compacted: BTreeSet::new(),
+            work_queues: BTreeSet::new(),
             timeout,
             overwrites,
             batch: Vec::new(),
@@ -166,6 +169,17 @@ impl Sender {
             not_sent: NotSent::default(),
             keys: KeyChecks::default(),
         }
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let of_work_queue = |topic: &String| {
+            format!(
+                "topic {topic} deletes a message when its subscribers have acknowledged it, and a salvage copies no consumer groups. \
+                 Before any consumer starts, run `ledgermq group create GROUP` and `ledgermq group subscribe GROUP {topic}` at the \
+                 target, for each consumer group that is missing there"
+            )
+        };
+        self.work_queues.iter().map(of_work_queue).chain(self.keys.warnings()).collect()
     }
 
     /// Sends a message, or keeps it for the next call.
@@ -293,6 +307,9 @@ impl Sender {
         };
         let broker = &self.broker;
         let settings = ask!(broker.create_topic(request))?.topic.and_then(|topic| topic.settings);
+        if settings.as_ref().is_some_and(|settings| settings.keep_unacknowledged()) {
+            self.work_queues.insert(record.topic.clone());
+        }
         if settings.is_some_and(|settings| settings.compact()) {
             self.compacted.insert(record.topic.clone());
         }
