@@ -1,7 +1,8 @@
 //! Commits that wait in a node or in a client while their topic or their consumer group is replaced.
 
 use machine::catalog::{StartFrom, TopicType};
-use testkit::test_deadline;
+use testkit::{LOOK_EVERY, test_deadline};
+use tokio::time::{Instant, sleep};
 
 use super::client::*;
 use crate::edge::support::*;
@@ -67,7 +68,7 @@ async fn a_repeated_commit_moves_a_cursor_forward_but_not_back() {
     let remoting = serve(&server).await;
     let mut client = Older::connect(remoting.broker, "c").await;
     create_orders(&server, &mut client).await;
-    for (name, moved_to, expected) in [("behind", StartFrom::First, "1"), ("ahead", StartFrom::Last, "2")] {
+    for (name, moved_to) in [("ahead", StartFrom::Last), ("behind", StartFrom::First)] {
         client.joins(name, "orders", "*").await.ok();
         let place = [("consumerGroup", name), ("topic", "orders"), ("queueId", "0")];
         let commit = [&place[..], &[("commitOffset", "1")]].concat();
@@ -83,6 +84,16 @@ async fn a_repeated_commit_moves_a_cursor_forward_but_not_back() {
             tokio::task::yield_now().await;
         }
         client.tell_together(&[(code::COMMIT, &commit)]).await;
-        assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), expected, "{name}");
     }
+    let catalog = server.node.catalog();
+    let next_of = async |name: &str| {
+        let (topic, group) = (&catalog.topics["orders"], Some(catalog.consumers[name].id));
+        server.node.offsets().cursor(topic, 0, group, test_deadline()).await.expect("a cursor").state.next
+    };
+    let deadline = test_deadline();
+    while next_of("behind").await != 1 {
+        assert!(Instant::now() < deadline, "the repeat was not written");
+        sleep(LOOK_EVERY).await;
+    }
+    assert_eq!(next_of("ahead").await, 2);
 }

@@ -55,18 +55,14 @@ struct Commit {
     written: Option<u64>,
     /// Whether the client has committed outside of a pull since. A late commit through another node may have moved the cursor back
     /// meanwhile, so even a repeat must be compared with the cursor.
-    is_urgent: bool,
+    needs_check: bool,
     at: Instant,
     arrival: Arrival,
 }
 
 impl Commit {
-    fn is_repeat(&self) -> bool {
-        self.written == Some(self.offset)
-    }
-
     fn waits(&self) -> bool {
-        self.is_urgent || !self.is_repeat()
+        self.written != Some(self.offset)
     }
 
     /// The topic and the consumer group, unless they, the subscription or the broker group have ended since the commit arrived.
@@ -106,12 +102,13 @@ impl Commits {
     /// Notes a commit, which is written soon. Returns false if too many wait: then the caller must write it.
     pub(crate) fn note(&self, key: Key, target: Target, offset: u64, at_once: bool) -> bool {
         let arrival = Arrival { is_deferred: true, ..self.arrival() };
-        let new = Commit { target, offset, written: None, is_urgent: at_once, at: Instant::now(), arrival };
+        let new = Commit { target, offset, written: None, needs_check: at_once, at: Instant::now(), arrival };
         let mut latest = self.lock();
         let has_room = latest.len() < COMMITS_MAX;
         match latest.get_mut(&key) {
             Some(commit) if commit.target == target => {
-                *commit = Commit { written: commit.written, is_urgent: at_once || commit.is_urgent, ..new }
+                *commit =
+                    Commit { written: commit.written, needs_check: at_once || commit.needs_check, ..new }
             }
             Some(commit) => *commit = new,
             None if has_room => drop(latest.insert(key, new)),
@@ -172,8 +169,47 @@ impl Commits {
         drop_all();
     }
 
-    /// Writes commits until the edge stops, and then the last ones.
+    /// Writes commits until the edge stops.
     pub async fn run(&self, broker: &Broker) {
+        // A check can wait for a leader, and must not delay the writes.
+        let checks = async {
+            loop {
+                sleep(COMMIT_INTERVAL).await;
+                self.check_repeats(broker).await;
+            }
+        };
+        let checks: BoxFuture<'_, ()> = Box::pin(checks);
+        tokio::join!(self.write_until_stop(broker), broker.stopping.run_until_cancelled(checks));
+    }
+
+    /// Marks each repeat as not written if its cursor is behind it. A repeat never moves a cursor back: its client may have lost the
+    /// queue to one that has read further. If a check fails, the next repeat starts another.
+    async fn check_repeats(&self, broker: &Broker) {
+        let (catalog, deadline) = (&broker.node.catalog(), Instant::now() + COMMIT_INTERVAL);
+        // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
+        if catalog.feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
+            return;
+        }
+        let check = |key: Key, commit: Commit| async move {
+            let Some((group, topic)) = commit.find(catalog, &key) else { return };
+            let place = broker.node.offsets().cursor(topic, key.2, Some(group.id), deadline).await;
+            if place.is_ok_and(|it| it.state.next < commit.offset && commit.offset <= it.state.end)
+                && let Some(latest) = self.lock().get_mut(&key).filter(|it| it.offset == commit.offset)
+            {
+                latest.written = None;
+                self.hurry.notify_one();
+            }
+        };
+        let mut checks: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for (key, commit) in self.lock().iter_mut() {
+            if std::mem::take(&mut commit.needs_check) && !commit.waits() {
+                checks.push(Box::pin(check(key.clone(), *commit)));
+            }
+        }
+        stream::iter(checks).buffer_unordered(COMMITS_AT_ONCE).collect::<()>().await;
+    }
+
+    async fn write_until_stop(&self, broker: &Broker) {
         loop {
             let soon = timeout(COMMIT_INTERVAL, self.hurry.notified());
             let is_last = broker.stopping.run_until_cancelled(soon).await.is_none();
@@ -214,7 +250,7 @@ impl Commits {
                 tracing::debug!(group = key.0, topic = key.1, "a commit has outlived its subscription");
                 return self.rejected(&key, commit);
             };
-            match write_if_needed(broker, found, key.2, commit, deadline).await {
+            match write(broker, found, key.2, commit.offset, commit.arrival, deadline).await {
                 Ok(()) => self.written(&key, commit.target, commit.offset),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
@@ -254,7 +290,7 @@ impl Commits {
     pub(crate) fn written(&self, key: &Key, target: Target, offset: u64) {
         if let Some(commit) = self.lock().get_mut(key) {
             commit.written = (commit.target == target).then_some(offset);
-            commit.is_urgent = false;
+            commit.needs_check = false;
         }
     }
 
@@ -278,27 +314,6 @@ pub(crate) async fn watch_freezes(broker: Arc<Broker>) {
         broker.commits.arrival();
         broker.stopping.run_until_cancelled(sleep(COMMIT_INTERVAL)).await;
     }
-}
-
-/// As [`write`], but a repeat only moves the cursor forward. Its client may have lost the queue to one that has read further.
-async fn write_if_needed(
-    broker: &Broker,
-    (consumer, topic): (&ConsumerGroup, &Topic),
-    queue: u32,
-    commit: Commit,
-    deadline: Instant,
-) -> Result<(), RequestError> {
-    if commit.is_repeat() {
-        // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
-        if broker.node.catalog().feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
-            return Ok(());
-        }
-        let state = broker.node.offsets().cursor(topic, queue, Some(consumer.id), deadline).await?.state;
-        if commit.offset <= state.next || commit.offset > state.end {
-            return Ok(());
-        }
-    }
-    write(broker, (consumer, topic), queue, commit.offset, commit.arrival, deadline).await
 }
 
 /// Commits an offset. Without an earlier read, that subscribes the consumer group.
