@@ -168,7 +168,7 @@ fn salvage_warns_that_a_work_queue_lacks_its_subscribers_at_the_target() {
     local.local(&["kill", "1"]).code(0);
     let (data, endpoint) = (data_of(&local, 1), target.endpoint_of(1));
     let salvaged = ledgermq(&["log", "salvage", arg(&data), "--endpoint", &endpoint]).code(0);
-    assert!(salvaged.err.contains("ledgermq group subscribe GROUP jobs"), "{salvaged:?}");
+    assert!(salvaged.err.contains("ledgermq group subscribe GROUP jobs --from first"), "{salvaged:?}");
 }
 
 #[test]

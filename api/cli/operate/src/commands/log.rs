@@ -81,8 +81,8 @@ also gets replaced and rolled-back messages, before the queues.
 
 --endpoint creates the topics with their settings, and sends the queued, trimmed and delayed messages in order, with their \
 message ids. Messages with the state dead_letter, in_transaction or replaced are not sent: use --to as well. Consumer groups start again and \
-get every message; with --unacked, only those that one of them has not acknowledged are copied. For a topic with --keep \
-unacknowledged, subscribe all its consumer groups at the target before any consumer starts.
+get every message; with --unacked, only those that one of them has not acknowledged are copied. Before any consumer \
+starts, subscribe each consumer group at the target with `ledgermq group subscribe GROUP TOPIC --from first`.
 
 Examples:
   ledgermq log salvage /var/lib/ledgermq --to messages.jsonl

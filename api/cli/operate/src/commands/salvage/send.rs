@@ -175,8 +175,8 @@ impl Sender {
         let of_work_queue = |topic: &String| {
             format!(
                 "topic {topic} deletes a message when its subscribers have acknowledged it, and a salvage copies no consumer groups. \
-                 Before any consumer starts, run `ledgermq group create GROUP` and `ledgermq group subscribe GROUP {topic}` at the \
-                 target, for each consumer group that is missing there"
+                 Before any consumer starts, run `ledgermq group create GROUP` and `ledgermq group subscribe GROUP {topic} --from first` \
+                 at the target, for each consumer group that is missing there"
             )
         };
         self.work_queues.iter().map(of_work_queue).chain(self.keys.warnings()).collect()
