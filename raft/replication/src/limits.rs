@@ -153,7 +153,7 @@ pub const CLOCK_SAVED_EVERY: Duration = Duration::from_secs(30);
 pub const JUMP_MIN_MS: u64 = 10 * 60_000;
 /// How long it is doubted: time to correct the wall clocks, or to read the messages that waited.
 pub const JUMP_DOUBTED_MS: u64 = 24 * 3_600_000;
-/// Maximum number of jumps that a clock keeps. Jumps do not overlap, so no more of them can be in doubt.
+/// Maximum number of jumps that a clock keeps. Jumps do not overlap, so all jumps in doubt fit within this limit.
 pub const JUMPS_MAX: usize = (JUMP_DOUBTED_MS / JUMP_MIN_MS) as usize + 1;
 /// A new node takes the jumps in doubt from its peers for this time after it has met the first one. By then it knows all live ones.
 pub const JUMP_LEARNED_FOR: Duration = Duration::from_secs(60);

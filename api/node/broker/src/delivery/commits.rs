@@ -53,8 +53,8 @@ struct Commit {
     offset: u64,
     /// The last offset that was written.
     written: Option<u64>,
-    /// Whether the client has committed outside of a pull since. A late commit through another node may have moved the cursor back
-    /// meanwhile, so even a repeat must be compared with the cursor.
+    /// Whether a one-way commit has arrived since the last write or check. A late commit through another node may have moved the
+    /// cursor back, so even a repeat must be compared with the cursor.
     needs_check: bool,
     at: Instant,
     arrival: Arrival,

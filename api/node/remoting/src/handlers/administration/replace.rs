@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn denials_begin_first_and_end_last() {
+    fn within_one_rank_denials_begin_first_and_end_last() {
         let held = [
             rule("a", true, "publish"),
             rule("b", false, "publish"),
