@@ -60,6 +60,15 @@ impl Pattern {
         }
     }
 
+    /// Whether some name matches both patterns.
+    fn overlaps(&self, other: &Pattern) -> bool {
+        let shortest = |pattern: &Pattern| match pattern {
+            Pattern::Any => String::new(),
+            Pattern::Prefixed(name) | Pattern::Literal(name) => name.clone(),
+        };
+        self.matches(&shortest(other)) || other.matches(&shortest(self))
+    }
+
     /// Higher for a more specific pattern.
     fn rank(&self) -> (u8, usize) {
         match self {
@@ -141,6 +150,17 @@ impl Resource {
                 Some(format!("the name of a namespace has no {NAMESPACE_SEPARATOR}"))
             }
             _ => None,
+        }
+    }
+
+    /// False if the two resources certainly cover no common target.
+    pub fn may_overlap(&self, other: &Resource) -> bool {
+        match (self, other) {
+            (Resource::Named(one, names), Resource::Named(two, others)) if one == two => {
+                names.overlaps(others)
+            }
+            (Resource::Named(one, _), Resource::Named(two, _)) => [one, two].contains(&&Kind::Namespace),
+            _ => true,
         }
     }
 
@@ -235,6 +255,25 @@ impl<'de> Deserialize<'de> for Resource {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn resources_overlap_if_they_can_cover_one_target() {
+        let cases = [
+            ("topic:pay", "topic:pay", true),
+            ("topic:pay", "topic:pa*", true),
+            ("topic:pay*", "topic:pa*", true),
+            ("topic:pay", "topic:*", true),
+            ("topic:pay", "*", true),
+            ("group:shop%a", "namespace:shop", true),
+            ("topic:pay", "topic:pays*", false),
+            ("topic:pay", "topic:pa", false),
+            ("topic:*", "group:*", false),
+        ];
+        for (one, two, expected) in cases {
+            let [one, two] = [one, two].map(|text| text.parse::<Resource>().unwrap());
+            assert_eq!([one.may_overlap(&two), two.may_overlap(&one)], [expected; 2], "{one} and {two}");
+        }
+    }
 
     #[test]
     fn resources_are_written_as_they_are_read() {

@@ -138,13 +138,14 @@ fn awaits_subscriber(step: &Step, inputs: &Inputs<'_>) -> bool {
         && missing.any(|(group, topic)| *topic == step.name && !starts_later(group, inputs))
 }
 
-/// The wider rule that must exist before a step narrows it. `None` if the step does only one of the two, or if no other rule of its
-/// user changes: then one call does everything.
+/// The wider rule that must exist before a step narrows it. `None` if the step does only one of the two, or if no other changed rule of
+/// its user can decide the same request: then one call does everything.
 fn interim(step: &Step, all: &[Step], inputs: &Inputs<'_>) -> Option<Rule> {
     let Work::UpdateRule(new) = &step.work else { return None };
     let old = old_rule(&step.name, new, inputs)?;
     let both = joined(old, new).filter(|both| both != old && both != new)?;
-    let changed = all.iter().filter(|other| other.name == step.name && other.work.rule().is_some());
+    let rules = all.iter().filter(|other| other.name == step.name).filter_map(|other| other.work.rule());
+    let changed = rules.filter(|rule| rule.resource.may_overlap(&new.resource));
     (changed.count() > 1).then_some(both)
 }
 
@@ -176,8 +177,12 @@ mod tests {
     use crate::definitions::plan::Plan;
     use crate::definitions::secrets::Secrets;
 
-    /// The titles of the steps from one file to another, with `--prune`.
     fn titles(old: &str, new: &str) -> Vec<String> {
+        steps(old, new).iter().map(Step::title).collect()
+    }
+
+    /// The steps from one file to another, with `--prune`.
+    fn steps(old: &str, new: &str) -> Vec<Step> {
         let [has, wanted] = [old, new].map(|content| {
             let mut joined = Joined::default();
             joined.add("test", Path::new(""), content);
@@ -186,7 +191,23 @@ mod tests {
         let (wanted, cluster, secrets) = (&wanted, &Cluster { has, ..Cluster::default() }, &Secrets::new());
         let prune = &[Prunable::Topics, Prunable::Groups, Prunable::Rules];
         let inputs = Inputs { wanted, cluster, secrets, prune, caller: None, default_retention_ms: None };
-        Plan::new(&inputs).steps.iter().map(Step::title).collect()
+        Plan::new(&inputs).steps
+    }
+
+    #[test]
+    fn a_denial_is_widened_only_beside_a_change_for_the_same_topic() {
+        let denial = |action: &str, source: &str| {
+            format!(
+                "{{ resource = 'topic:pay', actions = ['{action}'], sources = ['{source}'], deny = true }}"
+            )
+        };
+        let old = format!("[users.u]\nrules = [{}]", denial("publish", "10.0.0.1"));
+        for (other, is_widened) in [("group:x", false), ("topic:other", false), ("topic:p*", true)] {
+            let rules =
+                format!("{}, {{ resource = '{other}', actions = ['get'] }}", denial("subscribe", "10.0.0.2"));
+            let steps = steps(&old, &format!("[users.u]\nrules = [{rules}]"));
+            assert_eq!(steps.iter().any(|step| !step.interim.is_empty()), is_widened, "{other}");
+        }
     }
 
     #[test]
