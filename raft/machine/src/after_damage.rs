@@ -22,6 +22,10 @@ pub enum Discard {
 /// The state that the machine keeps only after [`Machine::accept_all`].
 #[derive(Default)]
 pub(crate) struct AfterDamage {
+    /// See [`Machine::accept_all`].
+    pub(crate) accepts_all: bool,
+    /// See [`Machine::skip_spreads`].
+    pub(crate) skips_spreads: bool,
     /// See [`Machine::take_discarded`].
     discarded: Vec<(Pending, Discard)>,
     /// The number of a waiting message, by the number that its repeat would have got.
@@ -43,13 +47,13 @@ impl<T: TableStore> Machine<T> {
     /// No message is deleted by its offset, because later messages take the offsets of lost ones. No lite topic expires, because a
     /// lost command may have used it.
     pub fn accept_all(&mut self) {
-        self.accepts_all = true;
+        self.after_damage.accepts_all = true;
     }
 
     /// Only after [`Machine::accept_all`], if a half message may be lost. Its transaction may have kept a spread from starting, so
     /// from now on none starts.
     pub fn skip_spreads(&mut self) {
-        self.skips_spreads = true;
+        self.after_damage.skips_spreads = true;
     }
 
     /// The timers that were replaced, and the half messages that ended without a commit, since [`Machine::accept_all`]. The cluster
@@ -59,19 +63,20 @@ impl<T: TableStore> Machine<T> {
     }
 
     pub(crate) fn note_discarded(&mut self, message: Pending, discard: Discard) {
-        self.after_damage.discarded.extend(self.accepts_all.then_some((message, discard)));
+        let state = &mut self.after_damage;
+        state.discarded.extend(state.accepts_all.then_some((message, discard)));
     }
 
     /// False after [`Machine::accept_all`]: an acknowledgement may then name another message.
     pub fn are_offsets_exact(&self) -> bool {
-        !self.accepts_all
+        !self.after_damage.accepts_all
     }
 
     /// Notes that the record at `position` repeats `first`. If the cluster had refused `first`, it has stored the repeat, and later
     /// commands name the message by the repeat's number.
     pub(crate) fn note_repeat(&mut self, position: LogPosition, first: &Published) {
         let numbers = &mut self.after_damage.first_numbers;
-        if self.accepts_all
+        if self.after_damage.accepts_all
             && let MessageLocation::Waiting(number) = first.place
         {
             numbers.insert(position.0, number);

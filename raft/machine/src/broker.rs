@@ -83,10 +83,6 @@ pub struct Machine<T> {
     /// The backlogs of the topics with a maximum that got a message in the current frame.
     pub(crate) backlogs: BTreeMap<TopicId, u64>,
     pub(crate) rates: Rates,
-    /// See [`Machine::accept_all`].
-    pub(crate) accepts_all: bool,
-    /// See [`Machine::skip_spreads`].
-    pub(crate) skips_spreads: bool,
     pub(crate) after_damage: AfterDamage,
     pub(crate) keys: KeyIndex,
     pub(crate) journal: Journal,
@@ -124,8 +120,6 @@ impl<T: TableStore> Machine<T> {
             rates: Rates::open(&tables)?,
             progress: Progress::open(tables)?,
             backlogs: BTreeMap::new(),
-            accepts_all: false,
-            skips_spreads: false,
             after_damage: AfterDamage::default(),
             compacted: BTreeSet::new(),
             cursors: Cursors::default(),
@@ -218,11 +212,11 @@ impl<T: TableStore> Machine<T> {
             | Command::Purge { .. }
             | Command::Compact(_)
             | Command::ExpireLite { .. }
-                if self.accepts_all =>
+                if self.after_damage.accepts_all =>
             {
                 Ok(Outcome::Done)
             }
-            Command::FenceQueues { .. } if self.skips_spreads => Ok(Outcome::Done),
+            Command::FenceQueues { .. } if self.after_damage.skips_spreads => Ok(Outcome::Done),
             Command::TrimAcknowledged { queue, first } => self.trim_acknowledged(queue, first),
             Command::Purge { queue, first } => self.purge(queue, first),
             Command::HandleDeadLetters { queue, offsets, action } => {

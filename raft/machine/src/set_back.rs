@@ -43,8 +43,6 @@ impl<T: TableStore> Machine<T> {
         // Memory follows from the rows. Only the progress knows more: which of them are durable.
         let mut opened = Machine::open(tables)?;
         std::mem::swap(&mut opened.progress, &mut self.progress);
-        opened.accepts_all = self.accepts_all;
-        opened.skips_spreads = self.skips_spreads;
         std::mem::swap(&mut opened.after_damage, &mut self.after_damage);
         *self = opened;
 

@@ -87,7 +87,7 @@ impl<T: TableStore> Machine<T> {
     }
 
     fn pass_fence(&self, topic: TopicId, is_lite: bool) -> Result<(), Rejection> {
-        match self.type_fences.by_topic.get(&topic).filter(|_| !self.accepts_all) {
+        match self.type_fences.by_topic.get(&topic).filter(|_| !self.after_damage.accepts_all) {
             Some(fence) if fence.is_closed => Err(Rejection::Full(errors::type_changing())),
             Some(fence) if fence.is_lite != is_lite => Err(Rejection::Invalid(OTHER_TYPE.into())),
             _ => Ok(()),

@@ -44,7 +44,7 @@ impl<T: TableStore> Machine<T> {
         }
         let has_ended = |lease: &LeaseRef| {
             let cursor = self.cursors.get(&lease.cursor());
-            match self.accepts_all {
+            match self.after_damage.accepts_all {
                 false => cursor.is_none_or(|it| it.status_of(lease, window.now_ms) != LeaseStatus::Leased),
                 true => cursor.is_some_and(|it| it.was_acknowledged_after(lease.lease, lease.offset.0)),
             }
@@ -82,11 +82,11 @@ impl<T: TableStore> Machine<T> {
                 return Err(Rejection::Invalid(errors::acknowledging_kind()));
             }
             self.check_fence(&command.message())?;
-            if !self.spreads.accepts(&command.message(), self.accepts_all) {
+            if !self.spreads.accepts(&command.message(), self.after_damage.accepts_all) {
                 return Err(Rejection::Respread);
             }
             let is_own_job = |earlier: Published| options.must_be_new || is_among(&earlier, leases);
-            if self.earlier(&command.message()).is_some_and(is_own_job) && !self.accepts_all {
+            if self.earlier(&command.message()).is_some_and(is_own_job) && !self.after_damage.accepts_all {
                 return Err(Rejection::Invalid(REPEATS_ITS_INPUT.into()));
             }
         }

@@ -40,7 +40,7 @@ impl<T: TableStore> Machine<T> {
     /// Whether the topic of a message has room for `more` messages.
     pub(super) fn check_backlog(&mut self, message: &NewMessage<'_>, more: u64) -> Result<(), Rejection> {
         let (topic, max) = (message.queue.topic, message.options.backlog_max);
-        if max == 0 || more == 0 || self.accepts_all {
+        if max == 0 || more == 0 || self.after_damage.accepts_all {
             return Ok(());
         }
         let backlog = self.backlogs.get(&topic).copied().unwrap_or_else(|| self.backlog(topic).messages);

@@ -93,7 +93,7 @@ impl<T: TableStore> Machine<T> {
             self.progress.log_time_ms() <= fence.until_ms
                 && message.options.moves_with_growth(message.order_hash)
                 && message.options.generation < fence.queues
-                && !self.accepts_all
+                && !self.after_damage.accepts_all
                 && self.earlier(message).is_none()
         })
     }

@@ -31,7 +31,7 @@ impl<T: TableStore> Machine<T> {
             return Ok(Outcome::Rejected(Rejection::Respread));
         }
         let has_condition = options.backlog_max != 0 || options.replaces != 0;
-        if has_condition && !self.accepts_all && self.earlier(&message).is_none() {
+        if has_condition && !self.after_damage.accepts_all && self.earlier(&message).is_none() {
             let replaced = self.timer_with_key(message.queue.topic, options.timer_key)?;
             if options.replaces != 0 && replaced.is_none_or(|row| row.key.number != options.replaces) {
                 return Ok(Outcome::Rejected(Rejection::NotWaiting));
@@ -66,7 +66,7 @@ impl<T: TableStore> Machine<T> {
 
     /// The refusal of all messages for a topic, if it takes none.
     pub(super) fn topic_is_closed(&self, topic: TopicId) -> Option<Outcome> {
-        let is_copy = || self.mirrored.is_written(topic) && !self.accepts_all;
+        let is_copy = || self.mirrored.is_written(topic) && !self.after_damage.accepts_all;
         self.topic_is_gone(topic)
             .or_else(|| is_copy().then(|| Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into()))))
     }
@@ -98,7 +98,7 @@ impl<T: TableStore> Machine<T> {
         if let Err(rejection) = self.check_fence(message) {
             return Outcome::Rejected(rejection);
         }
-        if !self.spreads.accepts(message, self.accepts_all) {
+        if !self.spreads.accepts(message, self.after_damage.accepts_all) {
             return Outcome::Rejected(Rejection::Respread);
         }
         let compacted = message.options.compacted;
@@ -115,7 +115,12 @@ impl<T: TableStore> Machine<T> {
                 let why = "messages of lite topics do not wait".to_string();
                 return Outcome::Rejected(Rejection::Invalid(why.into()));
             }
-            match self.lite.queue_of(queue.topic, name_hash, self.accepts_all, self.progress.batch()) {
+            match self.lite.queue_of(
+                queue.topic,
+                name_hash,
+                self.after_damage.accepts_all,
+                self.progress.batch(),
+            ) {
                 Ok(of_lite_topic) => queue = of_lite_topic,
                 Err(rejection) => return Outcome::Rejected(rejection),
             }

@@ -86,7 +86,10 @@ impl<T: TableStore> Machine<T> {
             return Outcome::Rejected(Rejection::Invalid(PROMOTED.into()));
         }
         let (_, end) = self.queues.bounds(queue);
-        if end != append.expected && !self.accepts_all && !planted(PlantedBug::MirrorIgnoresExpectedOffset) {
+        if end != append.expected
+            && !self.after_damage.accepts_all
+            && !planted(PlantedBug::MirrorIgnoresExpectedOffset)
+        {
             return Outcome::Mirrored { end };
         }
         if !self.mirrored.sealed.contains_key(&queue.topic) {
@@ -115,7 +118,7 @@ impl<T: TableStore> Machine<T> {
         let (length, log_time_ms) = (message.record.len() as u32, self.progress.log_time_ms());
         let window = Window { now_ms: log_time_ms, length_ms: None };
         // A salvage also applies repeated commands. The offset alone proves no repeat, because refused sends may have raised `next`.
-        if self.accepts_all
+        if self.after_damage.accepts_all
             && message.offset < next
             && self
                 .dedup

@@ -108,7 +108,7 @@ impl<T: TableStore> Machine<T> {
         check_after_ms: u64,
         business_key: Option<BusinessKey>,
     ) -> Result<(), Rejection> {
-        if self.halves.rows.len() >= HALVES_MAX && !self.accepts_all {
+        if self.halves.rows.len() >= HALVES_MAX && !self.after_damage.accepts_all {
             return Err(Rejection::Full(errors::transactions_full(HALVES_MAX)));
         }
         let stored_ms = self.progress.log_time_ms();

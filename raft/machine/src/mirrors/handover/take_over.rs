@@ -54,7 +54,7 @@ impl<T: TableStore> Machine<T> {
         }
         let next = if is_own { self.queues.bounds(lane.queue).1 } else { 0 };
         let mut taken = self.taken(*lane).unwrap_or(Taken { next, timer: (0, 0) });
-        if taken.next == append.expected || self.accepts_all {
+        if taken.next == append.expected || self.after_damage.accepts_all {
             for (message, due) in append.messages.iter().zip(&command.dues) {
                 let mut due = *due;
                 if is_own && self.timers.count_in(lane.queue) > 0 {
