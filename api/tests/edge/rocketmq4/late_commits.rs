@@ -97,3 +97,36 @@ async fn a_repeated_commit_moves_a_cursor_forward_but_not_back() {
     }
     assert_eq!(next_of("ahead").await, 2);
 }
+
+#[tokio::test]
+async fn a_repeated_commit_is_written_before_a_handover() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    create_orders(&server, &mut client).await;
+    for name in ["leaves", "unlocks", "asks"] {
+        client.joins(name, "orders", "*").await.ok();
+        let place = [("consumerGroup", name), ("topic", "orders"), ("queueId", "0")];
+        let commit = [&place[..], &[("commitOffset", "1")]].concat();
+        client.call(code::COMMIT, &commit, b"").await.ok();
+        let catalog = server.node.catalog();
+        let (topic, group) = (&catalog.topics["orders"], &catalog.consumers[name]);
+        server.node.offsets().reset(group, topic, StartFrom::First, test_deadline()).await.expect("reset");
+        // In the millisecond of the reset, a commit is still late.
+        let reset_ms = raft::clock::now_ms();
+        while raft::clock::now_ms() == reset_ms {
+            tokio::task::yield_now().await;
+        }
+
+        client.tell_together(&[(code::COMMIT, &commit)]).await;
+        let unlock = format!(r#"{{"consumerGroup":"{name}","clientId":"c","mqSet":[]}}"#);
+        let answer = match name {
+            "leaves" => client.call(code::UNREGISTER, &[("clientID", "c"), place[0]], b"").await,
+            "unlocks" => client.call(code::UNLOCK, &[], unlock.as_bytes()).await,
+            _ => client.call(code::COMMITTED, &place, b"").await,
+        };
+        answer.ok();
+        let cursor = server.node.offsets().cursor(topic, 0, Some(group.id), test_deadline()).await;
+        assert_eq!(cursor.expect("a cursor").state.next, 1, "the client {name}");
+    }
+}

@@ -144,11 +144,12 @@ impl Commits {
     /// Tries until the deadline to write the commit that waits for a queue. Its offset must not be reported instead: only the state
     /// machine knows whether a reset has overtaken it.
     pub(crate) async fn flush(&self, broker: &Broker, key: &Key, deadline: Instant) {
+        let _ = timeout_at(deadline, self.check_repeats(broker, &|it| it == key)).await;
         let Some(offset) = self.waiting(key) else { return };
         while Instant::now() < deadline {
             // An attempt is short, because the commits of the broker group's other queues wait for its end.
             let end = deadline.min(Instant::now() + COMMIT_INTERVAL);
-            let _ = timeout_at(end, Box::pin(self.write_of(broker, &key.0))).await;
+            let _ = timeout_at(end, Box::pin(self.write_waiting(broker, Some(&key.0), OFFSET_WAIT))).await;
             if self.waiting(key) != Some(offset) {
                 return;
             }
@@ -175,7 +176,7 @@ impl Commits {
         let checks = async {
             loop {
                 sleep(COMMIT_INTERVAL).await;
-                self.check_repeats(broker).await;
+                self.check_repeats(broker, &|_| true).await;
             }
         };
         let checks: BoxFuture<'_, ()> = Box::pin(checks);
@@ -183,30 +184,37 @@ impl Commits {
     }
 
     /// Marks each repeat as not written if its cursor is behind it. A repeat never moves a cursor back: its client may have lost the
-    /// queue to one that has read further. If a check fails, the next repeat starts another.
-    async fn check_repeats(&self, broker: &Broker) {
+    /// queue to one that has read further. If a check fails, the next repeat starts another. Returns whether a cursor is behind.
+    async fn check_repeats(&self, broker: &Broker, is_wanted: &(dyn Fn(&Key) -> bool + Sync)) -> bool {
         let (catalog, deadline) = (&broker.node.catalog(), Instant::now() + COMMIT_INTERVAL);
         // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
         if catalog.feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
-            return;
+            return false;
         }
         let check = |key: Key, commit: Commit| async move {
-            let Some((group, topic)) = commit.find(catalog, &key) else { return };
-            let place = broker.node.offsets().cursor(topic, key.2, Some(group.id), deadline).await;
-            if place.is_ok_and(|it| it.state.next < commit.offset && commit.offset <= it.state.end)
-                && let Some(latest) = self.lock().get_mut(&key).filter(|it| it.offset == commit.offset)
-            {
-                latest.written = None;
-                self.hurry.notify_one();
+            let mut is_behind = false;
+            if let Some((group, topic)) = commit.find(catalog, &key) {
+                let place = broker.node.offsets().cursor(topic, key.2, Some(group.id), deadline).await;
+                is_behind =
+                    place.is_ok_and(|it| it.state.next < commit.offset && commit.offset <= it.state.end);
             }
+            if let Some(latest) = self.lock().get_mut(&key).filter(|it| it.offset == commit.offset) {
+                // The mark stays until now, so that a handover during this check makes a check of its own.
+                latest.needs_check &= latest.at != commit.at;
+                if is_behind {
+                    latest.written = None;
+                    self.hurry.notify_one();
+                }
+            }
+            is_behind
         };
-        let mut checks: Vec<BoxFuture<'_, ()>> = Vec::new();
-        for (key, commit) in self.lock().iter_mut() {
-            if std::mem::take(&mut commit.needs_check) && !commit.waits() {
+        let mut checks: Vec<BoxFuture<'_, bool>> = Vec::new();
+        for (key, commit) in self.lock().iter() {
+            if commit.needs_check && !commit.waits() && is_wanted(key) {
                 checks.push(Box::pin(check(key.clone(), *commit)));
             }
         }
-        stream::iter(checks).buffer_unordered(COMMITS_AT_ONCE).collect::<()>().await;
+        stream::iter(checks).buffer_unordered(COMMITS_AT_ONCE).collect::<Vec<bool>>().await.contains(&true)
     }
 
     async fn write_until_stop(&self, broker: &Broker) {
@@ -222,12 +230,23 @@ impl Commits {
 
     /// Writes all waiting commits once. Those that fail for lack of a leader stay.
     pub async fn write_all(&self, broker: &Broker) {
-        self.write_waiting(broker, None, OFFSET_WAIT).await;
+        self.write_last(broker, None).await;
     }
 
     /// As [`Commits::write_all`], for one consumer group.
     pub async fn write_of(&self, broker: &Broker, group: &str) {
-        self.write_waiting(broker, Some(group), OFFSET_WAIT).await;
+        self.write_last(broker, Some(group)).await;
+    }
+
+    /// Before a handover, repeats count like new offsets. Their check runs beside the other writes, so that it cannot delay them.
+    async fn write_last(&self, broker: &Broker, of: Option<&str>) {
+        let write = || -> BoxFuture<'_, ()> { Box::pin(self.write_waiting(broker, of, OFFSET_WAIT)) };
+        let repeats = async {
+            if self.check_repeats(broker, &|key| of.is_none_or(|of| of == key.0)).await {
+                write().await;
+            }
+        };
+        tokio::join!(write(), repeats);
     }
 
     /// `wait`: how long a broker group may have no leader. Its later commits wait until then.
