@@ -172,6 +172,28 @@ fn salvage_warns_that_a_work_queue_lacks_its_subscribers_at_the_target() {
 }
 
 #[test]
+fn salvage_copies_no_size_limit_and_warns_of_one_at_the_target() {
+    let ((local, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
+    for topic in ["new", "existing"] {
+        local.client(&["topic", "create", topic, "--queues", "1", "--retention-bytes", "1MiB"]).code(0);
+        local.client(&["send", topic, "--body", "needed"]).code(0);
+    }
+    target.client(&["topic", "create", "existing", "--queues", "1", "--retention-bytes", "1MiB"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let salvaged = target.client(&["log", "salvage", arg(&data_of(&local, 1))]).code(0);
+    assert!(salvaged.err.contains("topic existing has --retention-bytes"), "{salvaged:?}");
+    assert!(!salvaged.out.contains("Nothing is lost"), "{salvaged:?}");
+
+    let is_limited =
+        || target.client(&["topic", "describe", "new", "-o", "json"]).code(0).out.contains("1048576");
+    assert!(!is_limited());
+    let advice = "topic update new --retention-bytes 1048576B";
+    assert!(salvaged.err.contains(advice), "{salvaged:?}");
+    target.client(&advice.split(' ').chain(["--yes"]).collect::<Vec<_>>()).code(0);
+    assert!(is_limited());
+}
+
+#[test]
 fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let with_value = |body: &str| {
         let (local, _) = Local::start(1, 1);

@@ -137,8 +137,9 @@ impl SalvageArgs {
         self.output.print(&value, || self.text(copy, endpoint));
         if copy.lost.may_have_refused {
             note(
-                "warning: because of the damage, the saved messages may include some that the cluster had refused. Such a message \
-                 can replace a timer or a compacted value. The file of --to has the replaced messages, too",
+                "warning: because of the damage, the saved messages may include some that the cluster had refused or deleted. A \
+                 message can also be doubled or out of order, and a timer or a compacted value can be an older one. Check the file of \
+                 --to, which has the replaced messages, too",
             );
         }
         for warning in sender.map(Sender::warnings).unwrap_or_default() {
@@ -192,6 +193,8 @@ impl SalvageArgs {
                 "Save the messages that were not sent with --to FILE"
             } else if is_doubtful {
                 "The file has the values that were not sent"
+            } else if lost.may_have_refused || copy.sender.as_ref().is_some_and(Sender::may_be_trimmed) {
+                "No message in the log is damaged"
             } else if lost.has_uncounted || lost.tables.contains(&RaftGroupId::META) {
                 "Nothing else is lost"
             } else {

@@ -121,7 +121,7 @@ impl NotSent {
     }
 }
 
-/// Sends messages, and creates their topics with the original settings.
+/// Sends messages, and creates their topics with the original settings: see [`settings`].
 pub(super) struct Sender {
     broker: Broker,
     topics: ByName<Topic>,
@@ -131,6 +131,10 @@ pub(super) struct Sender {
     compacted: BTreeSet<String>,
     /// Those that keep only unacknowledged messages there.
     work_queues: BTreeSet<String>,
+    /// Those that have a size limit there.
+    limited: BTreeSet<String>,
+    /// Those that had a size limit and have none there, each with that limit.
+    unlimited: BTreeMap<String, u64>,
     timeout: Duration,
     /// Whether the values of compacted topics replace those at the broker, whatever their times are.
     overwrites: bool,
@@ -157,6 +161,8 @@ impl Sender {
             created: BTreeSet::new(),
             compacted: BTreeSet::new(),
             work_queues: BTreeSet::new(),
+            limited: BTreeSet::new(),
+            unlimited: BTreeMap::new(),
             timeout,
             overwrites,
             batch: Vec::new(),
@@ -179,7 +185,25 @@ impl Sender {
                  at the target, for each consumer group that is missing there"
             )
         };
-        self.work_queues.iter().map(of_work_queue).chain(self.keys.warnings()).collect()
+        let of_limited = |topic: &String| {
+            format!(
+                "topic {topic} has --retention-bytes at the target, which can delete salvaged messages before a consumer reads them. \
+                 Check its first offsets with `ledgermq topic describe {topic}`"
+            )
+        };
+        let of_unlimited = |(topic, bytes): (&String, &u64)| {
+            format!(
+                "topic {topic} has no size limit at the target, because the limit could delete salvaged messages. When its consumers \
+                 have caught up, run `ledgermq topic update {topic} --retention-bytes {bytes}B`"
+            )
+        };
+        let warnings = self.work_queues.iter().map(of_work_queue).chain(self.limited.iter().map(of_limited));
+        warnings.chain(self.unlimited.iter().map(of_unlimited)).chain(self.keys.warnings()).collect()
+    }
+
+    /// Whether a size limit at the broker may have deleted sent messages.
+    pub(super) fn may_be_trimmed(&self) -> bool {
+        !self.limited.is_empty()
     }
 
     /// Sends a message, or keeps it for the next call.
@@ -310,6 +334,12 @@ impl Sender {
         if settings.as_ref().is_some_and(|settings| settings.keep_unacknowledged()) {
             self.work_queues.insert(record.topic.clone());
         }
+        let old_limit = self.topics.get(&record.topic).and_then(|topic| topic.settings.retention_bytes);
+        if settings.as_ref().is_some_and(|settings| settings.retention_bytes() > 0) {
+            self.limited.insert(record.topic.clone());
+        } else if let Some(bytes) = old_limit.filter(|bytes| *bytes > 0) {
+            self.unlimited.insert(record.topic.clone(), bytes);
+        }
         if settings.is_some_and(|settings| settings.compact()) {
             self.compacted.insert(record.topic.clone());
         }
@@ -360,9 +390,10 @@ fn kind_for(record: &MessageRecord) -> TopicType {
     }
 }
 
+/// A size limit is left out. The salvage adds trimmed messages that consumers still need, and can change the queues of messages.
 fn settings(topic: &Topic) -> admin::TopicSettings {
-    let settings =
-        machine::settings::TopicSettings { broker_group: None, ..topic.settings.clone().for_copy() };
+    let copied = topic.settings.clone().for_copy();
+    let settings = machine::settings::TopicSettings { broker_group: None, retention_bytes: None, ..copied };
     machine::convert_topic_settings!(settings => admin::TopicSettings)
 }
 
