@@ -28,6 +28,7 @@ mod recover_gaps;
 mod repair;
 mod resend;
 mod salvage;
+mod salvage_relocated;
 mod salvage_replay;
 mod spread;
 mod stand_in;

@@ -8,6 +8,7 @@
 //! Each record has its own checksum. So a damaged byte costs one message, not all messages of its frame.
 
 mod damaged;
+mod listing;
 mod rows;
 
 use std::any::Any;
@@ -17,7 +18,6 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use machine::catalog::Catalog;
-use machine::command::Commands;
 use machine::hash::hash64;
 use machine::names::RaftGroupId;
 use machine::{Discard, FrameContext, MachineFailure, Replica};
@@ -241,7 +241,8 @@ impl Salvage {
                     };
                     read.visit(visit).map_err(|source| failed(group, source.into()))?
                 }
-                None => self.list(group, &mut log, visit)?,
+                None => listing::list(group, (&mut log, &mut self.open_log(group)?), visit)
+                    .map_err(io_at(&self.dir(group)))?,
             };
             if ended.is_break() {
                 break;
@@ -310,8 +311,7 @@ impl Salvage {
         visit: &mut FoundVisitor<'_>,
     ) -> Result<(Option<Replica>, Remains), SalvageError> {
         let dir = self.dir(group);
-        let log = dir.join("log");
-        let mut log = Remains::open(Arc::new(RealDisk), &log).map_err(io_at(&log))?;
+        let mut log = self.open_log(group)?;
         let mut replica = None;
         for tables in tables_in(&dir).map_err(io_at(&dir))? {
             match self.copy(group, &tables) {
@@ -366,8 +366,7 @@ impl Salvage {
         let from = replica.applied().map_or(0, |entry| entry.index + 1);
         let mut failure = None;
         let path = self.dir(group);
-        // The walk occupies `log`.
-        let mut records = Remains::open(Arc::new(RealDisk), &path.join("log")).map_err(io_at(&path))?;
+        let mut records = self.open_log(group)?;
         let walked = log.walk(from, &mut |piece| {
             let applied = match &piece.damage {
                 None => apply(replica, &piece).map(ControlFlow::Continue),
@@ -407,35 +406,10 @@ impl Salvage {
         })
     }
 
-    /// Visits every message in the log of a Raft group whose tables are lost.
-    fn list(
-        &self,
-        group: RaftGroupId,
-        log: &mut Remains,
-        visit: &mut FoundVisitor<'_>,
-    ) -> Result<ControlFlow<()>, SalvageError> {
-        let mut ended = ControlFlow::Continue(());
-        let path = self.dir(group);
-        let walked = log.walk(0, &mut |piece| {
-            let mut saved = 0;
-            let commands = Commands::new(&piece.body).map_while(Result::ok);
-            // A relocated record may be the only remaining copy. Its queue is unknown.
-            for (queue, record) in commands.flat_map(|(_, command)| command.into_records()) {
-                let queue = queue.map_or(0, |queue| queue.number);
-                let Ok(record) = MessageRecord::decode(&record) else { continue };
-                saved += 1;
-                ended = visit(damaged::without_place(group, &piece, queue, record));
-                if ended.is_break() {
-                    return ended;
-                }
-            }
-            if let Some(damage) = piece.damage.clone() {
-                ended = visit(damaged::lost_frame(group, &piece, damage, saved));
-            }
-            ended
-        });
-        walked.map_err(io_at(&path))?;
-        Ok(ended)
+    /// The log of a Raft group. A walk occupies it, so reading records during a walk needs a second one.
+    fn open_log(&self, group: RaftGroupId) -> Result<Remains, SalvageError> {
+        let path = self.dir(group).join("log");
+        Remains::open(Arc::new(RealDisk), &path).map_err(io_at(&path))
     }
 }
 

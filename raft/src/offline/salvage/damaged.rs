@@ -46,7 +46,7 @@ pub(super) fn save(
         // The message comes before all others, so an older value of its key would replace it. It must count as lost.
         let topic = catalog.topics.get(&record.topic);
         saved += u32::from(!topic.is_some_and(|topic| topic.settings.is_compacted()));
-        if visit(without_place(group, piece, 0, record)).is_break() {
+        if visit(without_place(group, time_of(piece), 0, record)).is_break() {
             return Ok(ControlFlow::Break(()));
         }
     }
@@ -115,14 +115,24 @@ fn is_stored(
     Ok(matches!(applied.outcomes.as_slice(), [Outcome::Published(Published { duplicate: false, .. })]))
 }
 
+/// The log time of a piece, if its header is intact.
+pub(super) fn time_of(piece: &Piece) -> Option<u64> {
+    piece.header.map(|header| header.log_time_ms)
+}
+
 /// A message that no table lists. Its topic is the one in its record.
-pub(super) fn without_place(group: RaftGroupId, piece: &Piece, queue: u32, record: MessageRecord) -> Found {
+pub(super) fn without_place(
+    group: RaftGroupId,
+    stored_ms: Option<u64>,
+    queue: u32,
+    record: MessageRecord,
+) -> Found {
     Found::Message(Box::new(Salvaged {
         group,
         topic: record.topic.clone(),
         queue,
         offset: None,
-        stored_ms: piece.header.map(|header| header.log_time_ms),
+        stored_ms,
         state: MessageState::Unknown,
         unacked_by: None,
         record: Ok(record),
