@@ -69,6 +69,15 @@ impl Pattern {
         self.matches(&shortest(other)) || other.matches(&shortest(self))
     }
 
+    /// The namespaces of the names that match. `None` if those names have no namespace.
+    fn namespaces(&self) -> Option<Pattern> {
+        let (Pattern::Prefixed(name) | Pattern::Literal(name)) = self else { return Some(Pattern::Any) };
+        match name.split_once(NAMESPACE_SEPARATOR) {
+            Some((space, _)) => Some(Pattern::Literal(space.to_owned())),
+            None => matches!(self, Pattern::Prefixed(_)).then(|| self.clone()),
+        }
+    }
+
     /// Higher for a more specific pattern.
     fn rank(&self) -> (u8, usize) {
         match self {
@@ -155,12 +164,14 @@ impl Resource {
 
     /// False if the two resources certainly cover no common target.
     pub fn may_overlap(&self, other: &Resource) -> bool {
-        match (self, other) {
-            (Resource::Named(one, names), Resource::Named(two, others)) if one == two => {
-                names.overlaps(others)
+        let (Resource::Named(one, names), Resource::Named(two, others)) = (self, other) else { return true };
+        match (one, two) {
+            _ if one == two => names.overlaps(others),
+            (Kind::Namespace, Kind::Topic | Kind::Group) => {
+                others.namespaces().is_some_and(|it| it.overlaps(names))
             }
-            (Resource::Named(one, _), Resource::Named(two, _)) => [one, two].contains(&&Kind::Namespace),
-            _ => true,
+            (Kind::Topic | Kind::Group, Kind::Namespace) => other.may_overlap(self),
+            _ => false,
         }
     }
 
@@ -265,6 +276,13 @@ mod tests {
             ("topic:pay", "topic:*", true),
             ("topic:pay", "*", true),
             ("group:shop%a", "namespace:shop", true),
+            ("topic:sh*", "namespace:shop", true),
+            ("topic:shop%a*", "namespace:sh*", true),
+            ("topic:*", "namespace:shop", true),
+            ("topic:shop", "namespace:*", false),
+            ("topic:shops%*", "namespace:shop", false),
+            ("topic:shops*", "namespace:shop", false),
+            ("cluster:*", "namespace:*", false),
             ("topic:pay", "topic:pays*", false),
             ("topic:pay", "topic:pa", false),
             ("topic:*", "group:*", false),

@@ -1,6 +1,6 @@
 //! The order of the steps. A run can end after any call, so a user must keep the rights that both its old and its new definition
-//! grant, must never have a right that neither grants, and its old secret gets no new right. One case errs towards
-//! denying: see [`joined`].
+//! grant, must never have a right that neither grants, and its old secret gets no new right. If a rule changes both its
+//! actions and its sources, the order errs towards denying: see [`joined`].
 //!
 //! The matching rule with the highest precedence decides a request. Rules grow in descending precedence, and then shrink in ascending
 //! precedence. So the deciding rule is always that of the old definition or that of the new one.
