@@ -247,3 +247,39 @@ async fn a_repeated_receive_without_a_leader_keeps_no_lease() {
         assert!(Instant::now() < deadline, "the message stays leased");
     }
 }
+
+/// A commit through another node has moved the cursor back. The consumer repeats its offset, and leaves while the leader is frozen.
+#[tokio::test]
+async fn the_last_repeat_of_a_commit_waits_for_a_leader() {
+    let (local, _) = Local::start_with(3, 1, &[STEADY]);
+    local.client(&["topic", "create", "orders", "--queues", "1"]).code(0);
+    local.client(&["send", "orders", "--count", "2"]).code(0);
+    let leader = local.leader("g1");
+    let follower = leader % 3 + 1;
+    let join = async |node: u64, id: &str| {
+        let mut address: SocketAddr = local.endpoint_of(node).parse().expect("an address");
+        address.set_port(address.port() + BROKER);
+        let mut client = Older::connect(address, id).await;
+        client.joins("g", "orders", "*").await.ok();
+        client.pulls("g", "orders", 0).await;
+        client
+    };
+    let (mut late, mut owner) = (join(leader, "late").await, join(follower, "owner").await);
+    let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+    let commit = |offset| [&place[..], &[("commitOffset", offset)]].concat();
+    owner.call(code::COMMIT, &commit("2"), b"").await.ok();
+    late.call(code::COMMIT, &commit("1"), b"").await.ok();
+    assert_eq!(late.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "1");
+
+    let signal = signal_others(&local, follower);
+    signal("STOP");
+    owner.tell(code::COMMIT, &commit("2"), b"").await;
+    let left = owner.call(code::UNREGISTER, &[("clientID", "owner"), place[0]], b"").await;
+    signal("CONT");
+    left.ok();
+    let deadline = Instant::now() + PATIENCE;
+    while late.call(code::COMMITTED, &place, b"").await.ok().field("offset") != "2" {
+        assert!(Instant::now() < deadline, "the repeat was dropped");
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+}

@@ -4,6 +4,8 @@
 //! a later change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic, its consumer group or its broker
 //! group.
 
+mod repeats;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,7 +14,6 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, StreamExt};
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::command::Arrival;
-use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
 use machine::request::{Rejection, RequestError};
 use tokio::sync::Notify;
@@ -53,8 +54,7 @@ struct Commit {
     offset: u64,
     /// The last offset that was written.
     written: Option<u64>,
-    /// Whether a one-way commit has arrived since the last write or check. A late commit through another node may have moved the
-    /// cursor back, so even a repeat must be compared with the cursor.
+    /// Whether a one-way commit has arrived since the last write or check: see [`repeats`].
     needs_check: bool,
     at: Instant,
     arrival: Arrival,
@@ -77,6 +77,10 @@ impl Commit {
     }
 }
 
+fn holder_of(catalog: &Catalog, key: &Key) -> Option<RaftGroupId> {
+    catalog.topics.get(&key.1)?.queues.get(key.2 as usize).copied()
+}
+
 fn existed(created_ms: u64, arrival: Arrival) -> bool {
     created_ms <= arrival.at_ms.saturating_add(COMMIT_BEFORE_CREATION_MS)
 }
@@ -95,6 +99,7 @@ pub struct Commits {
     /// a later one. Each has its own, so that one without a leader does not delay the others.
     writing: Mutex<BTreeMap<Option<RaftGroupId>, Arc<tokio::sync::Mutex<()>>>>,
     hurry: Notify,
+    repeated: Notify,
     freezes: Mutex<Freezes>,
 }
 
@@ -117,6 +122,7 @@ impl Commits {
         drop(latest);
         if at_once {
             self.hurry.notify_one();
+            self.repeated.notify_one();
         }
         true
     }
@@ -137,14 +143,16 @@ impl Commits {
         if commit.waits() {
             return Some(commit.offset);
         }
-        latest.remove(key);
+        if !commit.needs_check {
+            latest.remove(key);
+        }
         None
     }
 
     /// Tries until the deadline to write the commit that waits for a queue. Its offset must not be reported instead: only the state
     /// machine knows whether a reset has overtaken it.
     pub(crate) async fn flush(&self, broker: &Broker, key: &Key, deadline: Instant) {
-        let _ = timeout_at(deadline, self.check_repeats(broker, &|it| it == key)).await;
+        join_all(self.checks(broker, |it| it == key, deadline)).await;
         let Some(offset) = self.waiting(key) else { return };
         while Instant::now() < deadline {
             // An attempt is short, because the commits of the broker group's other queues wait for its end.
@@ -172,49 +180,8 @@ impl Commits {
 
     /// Writes commits until the edge stops.
     pub async fn run(&self, broker: &Broker) {
-        // A check can wait for a leader, and must not delay the writes.
-        let checks = async {
-            loop {
-                sleep(COMMIT_INTERVAL).await;
-                self.check_repeats(broker, &|_| true).await;
-            }
-        };
-        let checks: BoxFuture<'_, ()> = Box::pin(checks);
+        let checks: BoxFuture<'_, ()> = Box::pin(self.watch_repeats(broker));
         tokio::join!(self.write_until_stop(broker), broker.stopping.run_until_cancelled(checks));
-    }
-
-    /// Marks each repeat as not written if its cursor is behind it. A repeat never moves a cursor back: its client may have lost the
-    /// queue to one that has read further. If a check fails, the next repeat starts another. Returns whether a cursor is behind.
-    async fn check_repeats(&self, broker: &Broker, is_wanted: &(dyn Fn(&Key) -> bool + Sync)) -> bool {
-        let (catalog, deadline) = (&broker.node.catalog(), Instant::now() + COMMIT_INTERVAL);
-        // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
-        if catalog.feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
-            return false;
-        }
-        let check = |key: Key, commit: Commit| async move {
-            let mut is_behind = false;
-            if let Some((group, topic)) = commit.find(catalog, &key) {
-                let place = broker.node.offsets().cursor(topic, key.2, Some(group.id), deadline).await;
-                is_behind =
-                    place.is_ok_and(|it| it.state.next < commit.offset && commit.offset <= it.state.end);
-            }
-            if let Some(latest) = self.lock().get_mut(&key).filter(|it| it.offset == commit.offset) {
-                // The mark stays until now, so that a handover during this check makes a check of its own.
-                latest.needs_check &= latest.at != commit.at;
-                if is_behind {
-                    latest.written = None;
-                    self.hurry.notify_one();
-                }
-            }
-            is_behind
-        };
-        let mut checks: Vec<BoxFuture<'_, bool>> = Vec::new();
-        for (key, commit) in self.lock().iter() {
-            if commit.needs_check && !commit.waits() && is_wanted(key) {
-                checks.push(Box::pin(check(key.clone(), *commit)));
-            }
-        }
-        stream::iter(checks).buffer_unordered(COMMITS_AT_ONCE).collect::<Vec<bool>>().await.contains(&true)
     }
 
     async fn write_until_stop(&self, broker: &Broker) {
@@ -238,15 +205,19 @@ impl Commits {
         self.write_last(broker, Some(group)).await;
     }
 
-    /// Before a handover, repeats count like new offsets. Their check runs beside the other writes, so that it cannot delay them.
+    /// Before a handover, repeats count like new offsets.
     async fn write_last(&self, broker: &Broker, of: Option<&str>) {
         let write = || -> BoxFuture<'_, ()> { Box::pin(self.write_waiting(broker, of, OFFSET_WAIT)) };
-        let repeats = async {
-            if self.check_repeats(broker, &|key| of.is_none_or(|of| of == key.0)).await {
-                write().await;
-            }
-        };
-        tokio::join!(write(), repeats);
+        let mut all = vec![write()];
+        for check in self.checks(broker, |key| of.is_none_or(|of| of == key.0), Instant::now() + OFFSET_WAIT)
+        {
+            all.push(Box::pin(async move {
+                if check.await {
+                    write().await;
+                }
+            }));
+        }
+        join_all(all).await;
     }
 
     /// `wait`: how long a broker group may have no leader. Its later commits wait until then.
@@ -281,9 +252,7 @@ impl Commits {
         let catalog = broker.node.catalog();
         let mut by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'_, ()>>> = BTreeMap::new();
         for key in waiting {
-            let queues = catalog.topics.get(&key.1).map(|topic| &topic.queues);
-            let holder = queues.and_then(|queues| queues.get(key.2 as usize)).copied();
-            by_broker_group.entry(holder).or_default().push(Box::pin(writing(key)));
+            by_broker_group.entry(holder_of(&catalog, &key)).or_default().push(Box::pin(writing(key)));
         }
         self.run_each(by_broker_group).await;
     }
@@ -440,6 +409,16 @@ mod tests {
         assert_eq!(commits.run_each([write(3)].into()).now_or_never(), Some(()));
         assert_eq!(commits.run_each([write(1)].into()).now_or_never(), None, "it would overtake a write");
         assert_eq!(*written.lock().unwrap(), [2, 3]);
+    }
+
+    #[tokio::test]
+    async fn a_query_does_not_forget_an_unchecked_repeat() {
+        let (commits, key) = (Commits::default(), ("g".to_owned(), "t".to_owned(), 0));
+        assert!(commits.note(key.clone(), TARGET, 5, true));
+        commits.written(&key, TARGET, 5);
+        assert!(commits.note(key.clone(), TARGET, 5, true));
+        assert_eq!(commits.waiting(&key), None);
+        assert!(commits.lock()[&key].needs_check);
     }
 
     #[tokio::test]

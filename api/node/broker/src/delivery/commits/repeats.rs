@@ -1,0 +1,88 @@
+//! Commits that repeat the last written offset. A late commit through another node may have moved the cursor back, so a repeat is
+//! compared with the cursor, and written if the cursor is behind it. A repeat never moves a cursor back: its client may have lost the
+//! queue to one that has read further.
+//!
+//! A check can wait for a leader. So it runs beside the writes, and beside the checks of other broker groups.
+
+use std::collections::BTreeMap;
+
+use futures::future::{BoxFuture, join_all};
+use futures::stream::{self, StreamExt};
+use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
+use machine::names::RaftGroupId;
+use machine::request::RequestError;
+use tokio::time::{Instant, timeout};
+
+use super::{Commit, Commits, Key, holder_of};
+use crate::Broker;
+use crate::limits::{COMMIT_INTERVAL, COMMITS_AT_ONCE};
+
+impl Commits {
+    /// Checks each repeat when it arrives, and again until its broker group answers. The writer of [`Commits::run`] does the rest.
+    pub(super) async fn watch_repeats(&self, broker: &Broker) {
+        loop {
+            let _ = timeout(COMMIT_INTERVAL, self.repeated.notified()).await;
+            join_all(self.checks(broker, |_| true, Instant::now() + COMMIT_INTERVAL)).await;
+        }
+    }
+
+    /// One future for each broker group with wanted repeats. It returns whether a repeat now waits to be written.
+    pub(super) fn checks<'a>(
+        &'a self,
+        broker: &'a Broker,
+        is_wanted: impl Fn(&Key) -> bool,
+        deadline: Instant,
+    ) -> Vec<BoxFuture<'a, bool>> {
+        let catalog = broker.node.catalog();
+        // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
+        if catalog.feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
+            return Vec::new();
+        }
+        let mut by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'a, bool>>> = BTreeMap::new();
+        for (key, commit) in self.lock().iter() {
+            if commit.needs_check && !commit.waits() && is_wanted(key) {
+                let (holder, catalog, key, commit) =
+                    (holder_of(&catalog, key), catalog.clone(), key.clone(), *commit);
+                let check = async move { self.check(broker, &catalog, &key, commit, deadline).await };
+                by_broker_group.entry(holder).or_default().push(Box::pin(check));
+            }
+        }
+        let run = |checks: Vec<BoxFuture<'a, bool>>| -> BoxFuture<'a, bool> {
+            Box::pin(
+                stream::iter(checks)
+                    .buffer_unordered(COMMITS_AT_ONCE)
+                    .fold(false, |any, one| std::future::ready(any | one)),
+            )
+        };
+        by_broker_group.into_values().map(run).collect()
+    }
+
+    async fn check(
+        &self,
+        broker: &Broker,
+        catalog: &Catalog,
+        key: &Key,
+        commit: Commit,
+        deadline: Instant,
+    ) -> bool {
+        let mut is_behind = false;
+        if let Some((group, topic)) = commit.find(catalog, key) {
+            match broker.node.offsets().cursor(topic, key.2, Some(group.id), deadline).await {
+                Ok(place) => is_behind = place.state.next < commit.offset && commit.offset <= place.state.end,
+                Err(RequestError::Rejected(_)) => {}
+                // The client may have stopped, and would not repeat the commit again.
+                Err(_) => return false,
+            }
+        }
+        if let Some(latest) = self.lock().get_mut(key).filter(|it| it.offset == commit.offset) {
+            // The mark stays until now, so that a handover during this check makes a check of its own.
+            latest.needs_check &= latest.at != commit.at;
+            if is_behind {
+                latest.written = None;
+                self.hurry.notify_one();
+            }
+        }
+        is_behind
+    }
+}
