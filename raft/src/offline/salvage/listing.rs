@@ -17,6 +17,7 @@ use store::position::LogPosition;
 use store::record::MessageRecord;
 
 use super::{Found, FoundVisitor, damaged};
+use crate::limits::SALVAGED_CLOCK_SKEW_MS;
 
 /// How a record came to its position in the log.
 enum Origin {
@@ -96,15 +97,27 @@ fn take_before(orphans: &mut Orphans, position: LogPosition) -> Vec<Orphan> {
     std::mem::replace(orphans, later).into_values().collect()
 }
 
-/// A lost original may have been a copy, too, so its position does not prove its age. It decides only between equal times.
+/// The copies keep the order of their originals, because producers' clocks can differ. But a lost original may have been a copy, too.
+/// A record that is much older than one before it counts as such a copy, and moves back to its time.
+fn in_order(orphans: Vec<Orphan>) -> Vec<Orphan> {
+    let mut newest_ms = 0;
+    let date = |orphan: Orphan| {
+        newest_ms = orphan.born_ms.max(newest_ms);
+        let is_second_copy = newest_ms - orphan.born_ms > SALVAGED_CLOCK_SKEW_MS;
+        (if is_second_copy { orphan.born_ms } else { newest_ms }, orphan)
+    };
+    let mut dated: Vec<(u64, Orphan)> = orphans.into_iter().map(date).collect();
+    dated.sort_by_key(|(time_ms, _)| *time_ms);
+    dated.into_iter().map(|(_, orphan)| orphan).collect()
+}
+
 fn visit_orphans(
     group: RaftGroupId,
-    mut orphans: Vec<Orphan>,
+    orphans: Vec<Orphan>,
     log: &mut Remains,
     visit: &mut FoundVisitor<'_>,
 ) -> ControlFlow<()> {
-    orphans.sort_by_key(|orphan| orphan.born_ms);
-    orphans.into_iter().try_for_each(|Orphan { position, length, .. }| {
+    in_order(orphans).into_iter().try_for_each(|Orphan { position, length, .. }| {
         let record = log.read_at(position, length).and_then(|bytes| {
             MessageRecord::decode(&bytes).map_err(|error| log.damage(position, error.to_string()))
         });
@@ -128,5 +141,22 @@ fn visit_sent(group: RaftGroupId, piece: &Piece, visit: &mut FoundVisitor<'_>) -
     match piece.damage.clone() {
         Some(damage) => visit(damaged::lost_frame(group, piece, damage, saved)),
         None => ControlFlow::Continue(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sorted(born_ms: &[u64]) -> Vec<u64> {
+        let orphan = |born_ms: &u64| Orphan { born_ms: *born_ms, position: LogPosition(0), length: 0 };
+        in_order(born_ms.iter().map(orphan).collect()).iter().map(|orphan| orphan.born_ms).collect()
+    }
+
+    #[test]
+    fn a_second_copy_moves_back_to_its_time_but_a_slow_clock_changes_no_order() {
+        let skew = SALVAGED_CLOCK_SKEW_MS;
+        assert_eq!(sorted(&[skew + 5, 5, 7]), [skew + 5, 5, 7]);
+        assert_eq!(sorted(&[5, skew + 5, 3, 4]), [3, 4, 5, skew + 5]);
     }
 }

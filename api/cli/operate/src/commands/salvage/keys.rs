@@ -14,6 +14,8 @@ use wire::properties::TIMER_KEY;
 pub(super) struct KeyChecks {
     /// The number of values that only their times have kept out, by the hash of their topic and key.
     by_time: BTreeMap<u128, u64>,
+    /// How many of them have lost their stored time. The broker counts their order as unknown.
+    without_time: BTreeMap<u128, u64>,
     /// Whether the broker was asked to look up keys, and did not.
     pub(super) were_skipped: bool,
     /// Values and timers with a key that were stored without a lookup.
@@ -21,13 +23,15 @@ pub(super) struct KeyChecks {
 }
 
 impl KeyChecks {
-    /// Takes note of an answer. `is_compacted`: whether the topic is compacted at the broker.
+    /// Takes note of an answer. `is_compacted`: whether the topic is compacted at the broker. Returns the number of values of an
+    /// unknown order that this answer shows to be outdated.
     pub(super) fn add(
         &mut self,
         asked: &StoreSalvagedRequest,
         answer: &StoreSalvagedResponse,
         is_compacted: bool,
-    ) {
+    ) -> u64 {
+        let mut outdated = 0;
         // A message without a time asks for no lookup.
         let timed = (0u32..).zip(&asked.messages).filter(|(_, message)| message.stored_unix_ms.is_some());
         for (index, message) in timed {
@@ -43,11 +47,16 @@ impl KeyChecks {
             let key = key_hash(&asked.topic, key);
             if answer.left_out_by_time.contains(&index) {
                 *self.by_time.entry(key).or_default() += 1;
+                if message.stored_unix_ms == Some(0) {
+                    *self.without_time.entry(key).or_default() += 1;
+                }
             } else {
                 // The broker has this value, and the salvaged log says that it replaces the earlier ones.
                 self.by_time.remove(&key);
+                outdated += self.without_time.remove(&key).unwrap_or(0);
             }
         }
+        outdated
     }
 
     /// The number of values that were left out, although the broker has no later value of the salvaged log.
@@ -106,6 +115,15 @@ mod tests {
         assert_eq!(checks.left_out_by_time(), 3);
         checks.add(&asked(&["a"]), &answer(Vec::new()), true);
         assert_eq!((checks.left_out_by_time(), checks.were_skipped), (1, false));
+    }
+
+    #[test]
+    fn a_value_without_a_time_is_outdated_if_the_broker_has_a_later_one_of_the_log() {
+        let mut request = asked(&["a", "b", "a"]);
+        request.messages.iter_mut().for_each(|message| message.stored_unix_ms = Some(0));
+        let answer =
+            StoreSalvagedResponse { keys_checked: true, left_out_by_time: vec![0, 1], ..Default::default() };
+        assert_eq!(KeyChecks::default().add(&request, &answer, true), 1);
     }
 
     #[test]

@@ -298,12 +298,13 @@ impl Sender {
                 Err(error) => tries.after(error).await?,
             }
         };
-        self.keys.add(&asked, &answer, self.compacted.contains(&asked.topic));
+        let confirmed = self.keys.add(&asked, &answer, self.compacted.contains(&asked.topic));
         let left_out = answer.outdated + answer.order_unknown + answer.timer_key_taken;
         self.sent += (asked.messages.len() as u64).saturating_sub(left_out);
         self.without_timer_key += answer.without_timer_key;
-        self.not_sent.outdated += answer.outdated;
-        self.not_sent.order_unknown += answer.order_unknown;
+        self.not_sent.outdated += answer.outdated + confirmed;
+        self.not_sent.order_unknown =
+            (self.not_sent.order_unknown + answer.order_unknown).saturating_sub(confirmed);
         self.not_sent.timer_key_taken += answer.timer_key_taken;
         Ok(())
     }
