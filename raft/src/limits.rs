@@ -250,9 +250,6 @@ pub const TIMER_LATE: Duration = Duration::from_secs(5);
 /// Maximum delayed messages that a salvage has in memory at once.
 pub const SALVAGED_TIMERS_AT_ONCE: usize = 1024;
 
-/// Largest difference between producers' clocks at which a salvage without tables keeps the order of relocated messages.
-pub const SALVAGED_CLOCK_SKEW_MS: u64 = 10 * 60 * 1000;
-
 /// Outdated messages of a compacted topic that a pass has in memory, at 48 bytes each.
 pub const COMPACTION_FOUND_AT_ONCE: usize = 1 << 19;
 /// Minimum pause between two commands of a pass. It is at least as long as the last command took: others are applied meanwhile.

@@ -1,7 +1,10 @@
 //! Lists the messages of a log whose tables are lost.
 //!
-//! A relocation copies an old record to the end of the log. Each record is listed once, and in the order of the sends: a copy takes
-//! the place of its original, and is listed only if that original is lost. The log does not have the queue of such a copy.
+//! A relocation copies an old record to the end of the log. Each record is listed once: a copy takes the place of its original,
+//! and is listed only if that original is lost. The log does not have the queue of such a copy.
+//!
+//! A lost original may have been a copy, too. Its message then comes too late. The times in the records cannot correct that, because
+//! producers' clocks differ, and an imported message keeps its old time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +20,6 @@ use store::position::LogPosition;
 use store::record::MessageRecord;
 
 use super::{Found, FoundVisitor, damaged};
-use crate::limits::SALVAGED_CLOCK_SKEW_MS;
 
 /// How a record came to its position in the log.
 enum Origin {
@@ -29,7 +31,6 @@ enum Origin {
 
 /// A relocated record whose original is lost.
 struct Orphan {
-    born_ms: u64,
     position: LogPosition,
     length: u32,
 }
@@ -74,9 +75,9 @@ fn find_orphans(log: &mut Remains) -> io::Result<Orphans> {
     log.walk(0, &mut |piece| {
         for (origin, position, bytes) in records(&piece) {
             if let Origin::Relocated(from) = origin
-                && let Ok(record) = MessageRecord::decode(&bytes)
+                && MessageRecord::decode(&bytes).is_ok()
             {
-                let orphan = Orphan { born_ms: record.born_ms, position, length: bytes.len() as u32 };
+                let orphan = Orphan { position, length: bytes.len() as u32 };
                 orphans.entry((from, hash64(&bytes))).or_insert(orphan);
             }
         }
@@ -97,27 +98,13 @@ fn take_before(orphans: &mut Orphans, position: LogPosition) -> Vec<Orphan> {
     std::mem::replace(orphans, later).into_values().collect()
 }
 
-/// The copies keep the order of their originals, because producers' clocks can differ. But a lost original may have been a copy, too.
-/// A record that is much older than one before it counts as such a copy, and moves back to its time.
-fn in_order(orphans: Vec<Orphan>) -> Vec<Orphan> {
-    let mut newest_ms = 0;
-    let date = |orphan: Orphan| {
-        newest_ms = orphan.born_ms.max(newest_ms);
-        let is_second_copy = newest_ms - orphan.born_ms > SALVAGED_CLOCK_SKEW_MS;
-        (if is_second_copy { orphan.born_ms } else { newest_ms }, orphan)
-    };
-    let mut dated: Vec<(u64, Orphan)> = orphans.into_iter().map(date).collect();
-    dated.sort_by_key(|(time_ms, _)| *time_ms);
-    dated.into_iter().map(|(_, orphan)| orphan).collect()
-}
-
 fn visit_orphans(
     group: RaftGroupId,
     orphans: Vec<Orphan>,
     log: &mut Remains,
     visit: &mut FoundVisitor<'_>,
 ) -> ControlFlow<()> {
-    in_order(orphans).into_iter().try_for_each(|Orphan { position, length, .. }| {
+    orphans.into_iter().try_for_each(|Orphan { position, length }| {
         let record = log.read_at(position, length).and_then(|bytes| {
             MessageRecord::decode(&bytes).map_err(|error| log.damage(position, error.to_string()))
         });
@@ -141,22 +128,5 @@ fn visit_sent(group: RaftGroupId, piece: &Piece, visit: &mut FoundVisitor<'_>) -
     match piece.damage.clone() {
         Some(damage) => visit(damaged::lost_frame(group, piece, damage, saved)),
         None => ControlFlow::Continue(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn sorted(born_ms: &[u64]) -> Vec<u64> {
-        let orphan = |born_ms: &u64| Orphan { born_ms: *born_ms, position: LogPosition(0), length: 0 };
-        in_order(born_ms.iter().map(orphan).collect()).iter().map(|orphan| orphan.born_ms).collect()
-    }
-
-    #[test]
-    fn a_second_copy_moves_back_to_its_time_but_a_slow_clock_changes_no_order() {
-        let skew = SALVAGED_CLOCK_SKEW_MS;
-        assert_eq!(sorted(&[skew + 5, 5, 7]), [skew + 5, 5, 7]);
-        assert_eq!(sorted(&[5, skew + 5, 3, 4]), [3, 4, 5, skew + 5]);
     }
 }
