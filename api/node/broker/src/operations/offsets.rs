@@ -238,7 +238,11 @@ impl<'a> Consumer<'a> {
         let catalog = broker.node.catalog();
         let Some(topic) = catalog.topics.get(&self.topic) else { return false };
         let target = Target::of(topic, queue, catalog.consumers.get(&self.group));
-        broker.commits.note(self.key(queue), target, offset, at_once)
+        let is_noted = broker.commits.note(self.key(queue), target, offset, at_once);
+        if at_once {
+            broker.commits.ask_for_check(&self.key(queue), catalog.feature_level);
+        }
+        is_noted
     }
 
     /// Tries until the deadline to write the offset of [`Consumer::commit_later`], so that [`Consumer::progress`] has it.

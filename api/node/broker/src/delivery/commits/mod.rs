@@ -107,13 +107,12 @@ impl Commits {
     /// Notes a commit, which is written soon. Returns false if too many wait: then the caller must write it.
     pub(crate) fn note(&self, key: Key, target: Target, offset: u64, at_once: bool) -> bool {
         let arrival = Arrival { is_deferred: true, ..self.arrival() };
-        let new = Commit { target, offset, written: None, needs_check: at_once, at: Instant::now(), arrival };
+        let new = Commit { target, offset, written: None, needs_check: false, at: Instant::now(), arrival };
         let mut latest = self.lock();
         let has_room = latest.len() < COMMITS_MAX;
         match latest.get_mut(&key) {
             Some(commit) if commit.target == target => {
-                *commit =
-                    Commit { written: commit.written, needs_check: at_once || commit.needs_check, ..new }
+                *commit = Commit { written: commit.written, needs_check: commit.needs_check, ..new }
             }
             Some(commit) => *commit = new,
             None if has_room => drop(latest.insert(key, new)),
@@ -122,7 +121,6 @@ impl Commits {
         drop(latest);
         if at_once {
             self.hurry.notify_one();
-            self.repeated.notify_one();
         }
         true
     }
@@ -197,20 +195,20 @@ impl Commits {
 
     /// Writes all waiting commits once. Those that fail for lack of a leader stay.
     pub async fn write_all(&self, broker: &Broker) {
-        self.write_last(broker, None).await;
+        // A check must not delay the stop of a node whose cluster has no majority.
+        self.write_last(broker, None, COMMIT_INTERVAL).await;
     }
 
     /// As [`Commits::write_all`], for one consumer group.
     pub async fn write_of(&self, broker: &Broker, group: &str) {
-        self.write_last(broker, Some(group)).await;
+        self.write_last(broker, Some(group), OFFSET_WAIT).await;
     }
 
-    /// Before a handover, repeats count like new offsets.
-    async fn write_last(&self, broker: &Broker, of: Option<&str>) {
+    /// Before a handover, repeats count like new offsets. `check_wait`: how long their checks may wait for a leader.
+    async fn write_last(&self, broker: &Broker, of: Option<&str>, check_wait: Duration) {
         let write = || -> BoxFuture<'_, ()> { Box::pin(self.write_waiting(broker, of, OFFSET_WAIT)) };
         let mut all = vec![write()];
-        for check in self.checks(broker, |key| of.is_none_or(|of| of == key.0), Instant::now() + OFFSET_WAIT)
-        {
+        for check in self.checks(broker, |key| of.is_none_or(|of| of == key.0), Instant::now() + check_wait) {
             all.push(Box::pin(async move {
                 if check.await {
                     write().await;
@@ -226,8 +224,9 @@ impl Commits {
         let deadline = now + wait;
         let waiting: Vec<Key> = {
             let mut latest = self.lock();
-            latest
-                .retain(|_, commit| commit.waits() || now.saturating_duration_since(commit.at) < COMMIT_KEPT);
+            latest.retain(|_, commit| {
+                commit.waits() || commit.needs_check || now.saturating_duration_since(commit.at) < COMMIT_KEPT
+            });
             let is_wanted = |(group, ..): &Key| of.is_none_or(|of| of == group);
             let waiting = latest.iter().filter(|(key, commit)| is_wanted(key) && commit.waits());
             waiting.map(|(key, _)| key.clone()).collect()
@@ -342,6 +341,7 @@ pub(crate) async fn write(
 mod tests {
     use futures::FutureExt;
     use machine::catalog::StartFrom;
+    use machine::features::FeatureLevel;
 
     use super::*;
 
@@ -411,14 +411,18 @@ mod tests {
         assert_eq!(*written.lock().unwrap(), [2, 3]);
     }
 
-    #[tokio::test]
-    async fn a_query_does_not_forget_an_unchecked_repeat() {
-        let (commits, key) = (Commits::default(), ("g".to_owned(), "t".to_owned(), 0));
-        assert!(commits.note(key.clone(), TARGET, 5, true));
-        commits.written(&key, TARGET, 5);
-        assert!(commits.note(key.clone(), TARGET, 5, true));
-        assert_eq!(commits.waiting(&key), None);
-        assert!(commits.lock()[&key].needs_check);
+    #[test]
+    fn a_query_keeps_a_repeat_only_if_it_will_be_checked() {
+        for (level, is_kept) in [(FeatureLevel::PULL_SUBSCRIPTIONS, true), (FeatureLevel::WORK_QUEUES, false)]
+        {
+            let (commits, key) = (Commits::default(), ("g".to_owned(), "t".to_owned(), 0));
+            assert!(commits.note(key.clone(), TARGET, 5, true));
+            commits.written(&key, TARGET, 5);
+            assert!(commits.note(key.clone(), TARGET, 5, true));
+            commits.ask_for_check(&key, level);
+            assert_eq!(commits.waiting(&key), None);
+            assert_eq!(commits.lock().contains_key(&key), is_kept, "at level {level:?}");
+        }
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 //! compared with the cursor, and written if the cursor is behind it. A repeat never moves a cursor back: its client may have lost the
 //! queue to one that has read further.
 //!
-//! A check can wait for a leader. So it runs beside the writes, and beside the checks of other broker groups.
+//! A check can wait for a leader. So it runs beside the writes, and each broker group has its own share of the checks that run at once.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,17 @@ use crate::Broker;
 use crate::limits::{COMMIT_INTERVAL, COMMITS_AT_ONCE};
 
 impl Commits {
+    /// Marks the one-way commit that was just noted. `level` is that of its arrival: below level 12 the state machine does not date
+    /// resets, so it could not reject this commit after one, not even when the level has been raised.
+    pub(crate) fn ask_for_check(&self, key: &Key, level: FeatureLevel) {
+        if level >= FeatureLevel::PULL_SUBSCRIPTIONS
+            && let Some(commit) = self.lock().get_mut(key)
+        {
+            commit.needs_check = true;
+            self.repeated.notify_one();
+        }
+    }
+
     /// Checks each repeat when it arrives, and again until its broker group answers. The writer of [`Commits::run`] does the rest.
     pub(super) async fn watch_repeats(&self, broker: &Broker) {
         loop {
@@ -35,10 +46,6 @@ impl Commits {
         deadline: Instant,
     ) -> Vec<BoxFuture<'a, bool>> {
         let catalog = broker.node.catalog();
-        // Below this level, the state machine cannot reject a repeat that has waited beyond a reset.
-        if catalog.feature_level < FeatureLevel::PULL_SUBSCRIPTIONS {
-            return Vec::new();
-        }
         let mut by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'a, bool>>> = BTreeMap::new();
         for (key, commit) in self.lock().iter() {
             if commit.needs_check && !commit.waits() && is_wanted(key) {
