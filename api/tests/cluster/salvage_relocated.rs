@@ -44,13 +44,45 @@ fn salvaged_values(local: &Local) -> Vec<String> {
     lines.map(|line| serde_json::from_str::<Value>(line).expect("JSON")["body"].to_string()).collect()
 }
 
-#[test]
-fn salvage_lists_a_relocated_value_once_and_before_a_newer_one() {
+/// A node whose log has lost its first segment. With that segment, a salvage would need no tables.
+fn with_freed_segment() -> Local {
     let settings =
         [("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "1s"), ("LEDGERMQ_LOG__SEGMENT_BYTES", "64MiB")];
     let (local, _) = Local::start_with(1, 1, &settings);
-    // A log that still has its first segment needs no tables.
     free(&local, &fill_segment(&local));
+    local
+}
+
+fn kill_and_lose_tables(local: &Local) {
+    local.local(&["kill", "1"]).code(0);
+    for lost in ["tables", "snapshot"] {
+        std::fs::remove_dir_all(group_dir(local, 1, "g1").join(lost)).expect("removed");
+    }
+}
+
+#[test]
+fn salvage_sends_both_of_two_equal_relocated_records() {
+    let (local, (target, _)) = (with_freed_segment(), Local::start(1, 1));
+    let exported = local.data.path().join("exported.jsonl");
+    local.client(&["send", "source", "--body", "twin"]).code(0);
+    std::fs::write(&exported, local.client(&["topic", "export", "source"]).code(0).out).expect("written");
+    local.client(&["topic", "create", "twins", "--queues", "1", "--dedup-window", "10s"]).code(0);
+    let count = |at: &Local| at.client(&["topic", "export", "twins"]).code(0).out.lines().count();
+    until("the window for repeats has ended", || {
+        local.client(&["topic", "import", "twins", "--from-file", arg(&exported)]);
+        count(&local) == 2
+    });
+    free(&local, &fill_segment(&local));
+    kill_and_lose_tables(&local);
+    for _ in 0..2 {
+        target.client(&["log", "salvage", arg(&data_of(&local, 1))]).code(0);
+        assert_eq!(count(&target), 2);
+    }
+}
+
+#[test]
+fn salvage_lists_a_relocated_value_once_and_before_a_newer_one() {
+    let local = with_freed_segment();
     local
         .client(&["topic", "create", "prices", "--queues", "1", "--compact", "--compact-after", "1h"])
         .code(0);
@@ -59,10 +91,7 @@ fn salvage_lists_a_relocated_value_once_and_before_a_newer_one() {
     local.client(&["send", "prices", "--key", "k", "--body", "new"]).code(0);
     std::fs::copy(&segment, &copy).expect("copied");
     free(&local, &segment);
-    local.local(&["kill", "1"]).code(0);
-    for lost in ["tables", "snapshot"] {
-        std::fs::remove_dir_all(group_dir(&local, 1, "g1").join(lost)).expect("removed");
-    }
+    kill_and_lose_tables(&local);
     assert_eq!(salvaged_values(&local), [r#""old""#, r#""new""#]);
 
     std::fs::rename(copy, segment).expect("moved back");

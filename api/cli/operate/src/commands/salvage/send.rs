@@ -146,6 +146,8 @@ pub(super) struct Sender {
     last_of_key: BTreeMap<u128, u64>,
     /// The predecessor of each rejected message, by its fingerprint. The next message of its key follows that one.
     before_refused: BTreeMap<u64, u64>,
+    /// The number of messages so far that have neither an offset nor a time.
+    undated: u64,
     pub(super) sent: u64,
     /// Sent delayed messages whose timer keys the broker could not register.
     pub(super) without_timer_key: u64,
@@ -170,6 +172,7 @@ impl Sender {
             batch_bytes: 0,
             last_of_key: BTreeMap::new(),
             before_refused: BTreeMap::new(),
+            undated: 0,
             sent: 0,
             without_timer_key: 0,
             not_sent: NotSent::default(),
@@ -188,7 +191,8 @@ impl Sender {
         let of_limited = |topic: &String| {
             format!(
                 "topic {topic} has --retention-bytes at the target, which can delete salvaged messages before a consumer reads them. \
-                 Check its first offsets with `ledgermq topic describe {topic}`"
+                 Check its first offsets with `ledgermq topic describe {topic}`. If messages are missing, remove the limit, and salvage \
+                 again after 10 minutes: before that, the target takes them for repeats"
             )
         };
         let of_unlimited = |(topic, bytes): (&String, &u64)| {
@@ -232,7 +236,12 @@ impl Sender {
         let Salvaged { group, queue, offset, stored_ms, .. } = message;
         // An earlier run may have stored only the last value of a key. If the broker dropped that as a repeat, an older one would win.
         let run = if overwrites { " overwrite" } else { "" };
-        let place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
+        let mut place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
+        // The broker would take the second of two equal records for a repeat. Each run reads the log in the same order.
+        if message.state == MessageState::Unknown && stored_ms.is_none() {
+            self.undated += 1;
+            place = format!("{place} {}", self.undated);
+        }
         let salvaged = SalvagedMessage { record: record.encode(), queue, place, stored_unix_ms, follows };
         let bytes = salvaged.record.len();
         let is_full = self.batch.len() >= BATCH_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX;
