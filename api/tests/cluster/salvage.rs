@@ -184,8 +184,10 @@ fn salvage_copies_no_size_limit_and_warns_of_one_at_the_target() {
     assert!(salvaged.err.contains("topic existing has --retention-bytes"), "{salvaged:?}");
     assert!(!salvaged.out.contains("Nothing is lost"), "{salvaged:?}");
 
-    let is_limited =
-        || target.client(&["topic", "describe", "new", "-o", "json"]).code(0).out.contains("1048576");
+    let is_limited = || {
+        target.client(&["topic", "describe", "new", "-o", "json"]).code(0).json()["settings"]["retention_bytes"]
+            == "1MiB"
+    };
     assert!(!is_limited());
     let advice = "topic update new --retention-bytes 1048576B";
     assert!(salvaged.err.contains(advice), "{salvaged:?}");
