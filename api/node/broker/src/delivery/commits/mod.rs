@@ -195,7 +195,7 @@ impl Commits {
 
     /// Writes all waiting commits once. Those that fail for lack of a leader stay.
     pub async fn write_all(&self, broker: &Broker) {
-        // A check must not delay the stop of a node whose cluster has no majority.
+        // Idle consumers always have repeats, so without a majority a long wait would delay every stop.
         self.write_last(broker, None, COMMIT_INTERVAL).await;
     }
 
@@ -240,7 +240,7 @@ impl Commits {
                 return self.rejected(&key, commit);
             };
             match write(broker, found, key.2, commit.offset, commit.arrival, deadline).await {
-                Ok(()) => self.written(&key, commit.target, commit.offset),
+                Ok(()) => self.written_as_of(&key, commit.target, commit.offset, commit.at),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
                     self.rejected(&key, commit);
@@ -275,9 +275,14 @@ impl Commits {
 
     /// Notes that an offset is written.
     pub(crate) fn written(&self, key: &Key, target: Target, offset: u64) {
+        self.written_as_of(key, target, offset, Instant::now());
+    }
+
+    /// A repeat that arrived after `at` still needs its check: a late commit may have followed the write.
+    fn written_as_of(&self, key: &Key, target: Target, offset: u64, at: Instant) {
         if let Some(commit) = self.lock().get_mut(key) {
             commit.written = (commit.target == target).then_some(offset);
-            commit.needs_check = false;
+            commit.needs_check &= commit.at > at;
         }
     }
 
@@ -422,6 +427,18 @@ mod tests {
             commits.ask_for_check(&key, level);
             assert_eq!(commits.waiting(&key), None);
             assert_eq!(commits.lock().contains_key(&key), is_kept, "at level {level:?}");
+        }
+    }
+
+    #[test]
+    fn a_repeat_during_a_write_keeps_its_mark() {
+        let (commits, key) = (Commits::default(), ("g".to_owned(), "t".to_owned(), 0));
+        assert!(commits.note(key.clone(), TARGET, 5, true));
+        commits.ask_for_check(&key, FeatureLevel::PULL_SUBSCRIPTIONS);
+        let arrived = commits.lock()[&key].at;
+        for (write_began, is_marked) in [(arrived - Duration::from_millis(1), true), (arrived, false)] {
+            commits.written_as_of(&key, TARGET, 5, write_began);
+            assert_eq!(commits.lock()[&key].needs_check, is_marked);
         }
     }
 
