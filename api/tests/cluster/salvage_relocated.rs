@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use testkit::{Local, ledgermq, until};
 
-use crate::cluster::damage::group_dir;
+use crate::cluster::damage::{flip, group_dir, written};
 use crate::cluster::recover::{arg, data_of};
 
 /// Fills the open segment with messages of a new topic. Returns that segment.
@@ -65,7 +65,10 @@ fn salvage_sends_both_of_two_equal_relocated_records() {
     let (local, (target, _)) = (with_freed_segment(), Local::start(1, 1));
     let exported = local.data.path().join("exported.jsonl");
     local.client(&["send", "source", "--body", "twin"]).code(0);
-    std::fs::write(&exported, local.client(&["topic", "export", "source"]).code(0).out).expect("written");
+    local.client(&["send", "source", "--body", "damaged"]).code(0);
+    let lines = local.client(&["topic", "export", "source"]).code(0).out;
+    std::fs::write(&exported, lines.lines().find(|line| line.contains("twin")).expect("a line"))
+        .expect("written");
     local.client(&["topic", "create", "twins", "--queues", "1", "--dedup-window", "10s"]).code(0);
     let count = |at: &Local| at.client(&["topic", "export", "twins"]).code(0).out.lines().count();
     until("the window for repeats has ended", || {
@@ -74,7 +77,11 @@ fn salvage_sends_both_of_two_equal_relocated_records() {
     });
     free(&local, &fill_segment(&local));
     kill_and_lose_tables(&local);
+    // The second run can read one more record, which comes before the twins.
+    let segment = segments(&local).pop().expect("a segment");
+    let at = written(&segment).windows(7).rposition(|bytes| bytes == b"damaged").expect("the copy");
     for _ in 0..2 {
+        flip(&segment, at as u64);
         target.client(&["log", "salvage", arg(&data_of(&local, 1))]).code(0);
         assert_eq!(count(&target), 2);
     }

@@ -138,8 +138,8 @@ impl SalvageArgs {
         if copy.lost.may_have_refused {
             note(
                 "warning: because of the damage, the saved messages may include some that the cluster had refused or deleted. A \
-                 message can also be doubled or out of order, and a timer or a compacted value can be an older one. Check the file of \
-                 --to, which has the replaced messages, too",
+                 message can also be doubled or out of order, and a timer or a compacted value can be an older one. Use --to FILE, \
+                 and check that file: it has the replaced messages, too",
             );
         }
         for warning in sender.map(Sender::warnings).unwrap_or_default() {

@@ -7,6 +7,7 @@ use client::access::{Broker, ClientError};
 use client::router::Tries;
 use machine::by_name::ByName;
 use machine::catalog::{Catalog, Topic, TopicType};
+use machine::hash::hash128;
 use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
 use raft::salvage::{MessageState, Salvaged, fingerprint};
 use serde_json::{Value, json};
@@ -146,8 +147,8 @@ pub(super) struct Sender {
     last_of_key: BTreeMap<u128, u64>,
     /// The predecessor of each rejected message, by its fingerprint. The next message of its key follows that one.
     before_refused: BTreeMap<u64, u64>,
-    /// The number of messages so far that have neither an offset nor a time.
-    undated: u64,
+    /// How often each record without an offset and a time was sent, by the hash of its place and its bytes.
+    undated: BTreeMap<u128, u32>,
     pub(super) sent: u64,
     /// Sent delayed messages whose timer keys the broker could not register.
     pub(super) without_timer_key: u64,
@@ -172,7 +173,7 @@ impl Sender {
             batch_bytes: 0,
             last_of_key: BTreeMap::new(),
             before_refused: BTreeMap::new(),
-            undated: 0,
+            undated: BTreeMap::new(),
             sent: 0,
             without_timer_key: 0,
             not_sent: NotSent::default(),
@@ -191,8 +192,8 @@ impl Sender {
         let of_limited = |topic: &String| {
             format!(
                 "topic {topic} has --retention-bytes at the target, which can delete salvaged messages before a consumer reads them. \
-                 Check its first offsets with `ledgermq topic describe {topic}`. If messages are missing, remove the limit, and salvage \
-                 again after 10 minutes: before that, the target takes them for repeats"
+                 Check its first offsets with `ledgermq topic describe {topic}`. If messages are missing and the topic has only salvaged \
+                 ones, delete it, and repeat the command within 10 minutes. A later repeat stores the messages of all topics again"
             )
         };
         let of_unlimited = |(topic, bytes): (&String, &u64)| {
@@ -237,12 +238,17 @@ impl Sender {
         // An earlier run may have stored only the last value of a key. If the broker dropped that as a repeat, an older one would win.
         let run = if overwrites { " overwrite" } else { "" };
         let mut place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
-        // The broker would take the second of two equal records for a repeat. Each run reads the log in the same order.
+        let encoded = record.encode();
+        // The broker would take the second of two equal records for a repeat. Only equal ones are counted: a repeated command must
+        // give a record the same place, even if it can read more or fewer of the others.
         if message.state == MessageState::Unknown && stored_ms.is_none() {
-            self.undated += 1;
-            place = format!("{place} {}", self.undated);
+            let equal = self.undated.entry(hash128(&[place.as_bytes(), &encoded].concat())).or_default();
+            if *equal > 0 {
+                place = format!("{place} {equal}");
+            }
+            *equal += 1;
         }
-        let salvaged = SalvagedMessage { record: record.encode(), queue, place, stored_unix_ms, follows };
+        let salvaged = SalvagedMessage { record: encoded, queue, place, stored_unix_ms, follows };
         let bytes = salvaged.record.len();
         let is_full = self.batch.len() >= BATCH_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX;
         if is_full {
