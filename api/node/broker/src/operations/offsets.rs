@@ -221,13 +221,13 @@ impl<'a> Consumer<'a> {
         arrival: Arrival,
         deadline: Instant,
     ) -> Result<(), Fault> {
-        let (broker, key) = (self.client.broker, self.key(queue));
+        let (broker, key, at) = (self.client.broker, self.key(queue), Instant::now());
         // Another node may have created them. Then this one knows them in a moment.
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         let group = resolve::known_consumer(&broker.node, &self.group, deadline).await?;
         let written = commits::write(broker, (&group, &topic), queue, offset, arrival, deadline).await;
         written.map_err(Fault::from).inspect_err(|fault| self.note_refused(fault))?;
-        broker.commits.written(&key, Target::of(&topic, queue, Some(&group)), offset);
+        broker.commits.written(&key, Target::of(&topic, queue, Some(&group)), offset, at);
         Ok(())
     }
 

@@ -240,7 +240,7 @@ impl Commits {
                 return self.rejected(&key, commit);
             };
             match write(broker, found, key.2, commit.offset, commit.arrival, deadline).await {
-                Ok(()) => self.written_as_of(&key, commit.target, commit.offset, commit.at),
+                Ok(()) => self.written(&key, commit.target, commit.offset, commit.at),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
                     self.rejected(&key, commit);
@@ -273,13 +273,9 @@ impl Commits {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner).entry(holder).or_default().clone()
     }
 
-    /// Notes that an offset is written.
-    pub(crate) fn written(&self, key: &Key, target: Target, offset: u64) {
-        self.written_as_of(key, target, offset, Instant::now());
-    }
-
-    /// A repeat that arrived after `at` still needs its check: a late commit may have followed the write.
-    fn written_as_of(&self, key: &Key, target: Target, offset: u64, at: Instant) {
+    /// Notes that the offset of a commit from `at` is written. A later repeat still needs its check: a late commit may have followed
+    /// the write.
+    pub(crate) fn written(&self, key: &Key, target: Target, offset: u64, at: Instant) {
         if let Some(commit) = self.lock().get_mut(key) {
             commit.written = (commit.target == target).then_some(offset);
             commit.needs_check &= commit.at > at;
@@ -358,10 +354,10 @@ mod tests {
         let commits = Commits::default();
         let key = || ("g".to_owned(), "t".to_owned(), 0);
         assert!(commits.note(key(), TARGET, 5, false));
-        commits.written(&key(), TARGET, 5);
+        commits.written(&key(), TARGET, 5, Instant::now());
         assert!(commits.note(key(), Target { topic: TopicId(2), ..TARGET }, 5, false));
         assert_eq!(commits.waiting(&key()), Some(5));
-        commits.written(&key(), TARGET, 5);
+        commits.written(&key(), TARGET, 5, Instant::now());
         assert_eq!(commits.waiting(&key()), Some(5), "a write for the old topic has ended late");
     }
 
@@ -422,7 +418,7 @@ mod tests {
         {
             let (commits, key) = (Commits::default(), ("g".to_owned(), "t".to_owned(), 0));
             assert!(commits.note(key.clone(), TARGET, 5, true));
-            commits.written(&key, TARGET, 5);
+            commits.written(&key, TARGET, 5, Instant::now());
             assert!(commits.note(key.clone(), TARGET, 5, true));
             commits.ask_for_check(&key, level);
             assert_eq!(commits.waiting(&key), None);
@@ -437,7 +433,7 @@ mod tests {
         commits.ask_for_check(&key, FeatureLevel::PULL_SUBSCRIPTIONS);
         let arrived = commits.lock()[&key].at;
         for (write_began, is_marked) in [(arrived - Duration::from_millis(1), true), (arrived, false)] {
-            commits.written_as_of(&key, TARGET, 5, write_began);
+            commits.written(&key, TARGET, 5, write_began);
             assert_eq!(commits.lock()[&key].needs_check, is_marked);
         }
     }
@@ -448,9 +444,9 @@ mod tests {
         let key = || ("g".to_owned(), "t".to_owned(), 0);
         assert!(commits.note(key(), TARGET, 7, false) && commits.note(key(), TARGET, 5, true));
         assert_eq!(commits.waiting(&key()), Some(5));
-        commits.written(&key(), TARGET, 7);
+        commits.written(&key(), TARGET, 7, Instant::now());
         assert_eq!(commits.waiting(&key()), Some(5), "an earlier one was written");
-        commits.written(&key(), TARGET, 5);
+        commits.written(&key(), TARGET, 5, Instant::now());
         assert_eq!(commits.waiting(&key()), None);
         assert!(commits.lock().is_empty(), "others may commit now, so nothing is known to be written");
 
