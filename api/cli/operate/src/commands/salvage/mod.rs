@@ -4,6 +4,7 @@ mod file;
 mod keys;
 mod lost;
 mod send;
+mod twins;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

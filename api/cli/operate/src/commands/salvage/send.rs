@@ -7,7 +7,6 @@ use client::access::{Broker, ClientError};
 use client::router::Tries;
 use machine::by_name::ByName;
 use machine::catalog::{Catalog, Topic, TopicType};
-use machine::hash::hash128;
 use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
 use raft::salvage::{MessageState, Salvaged, fingerprint};
 use serde_json::{Value, json};
@@ -19,6 +18,7 @@ use tonic::Code;
 use wire::properties::TIMER_KEY;
 
 use super::keys::{KeyChecks, key_hash};
+use super::twins::Twins;
 
 /// Maximum messages in one call, and maximum bytes of their records. A larger record is sent alone.
 const BATCH_MAX: usize = 32;
@@ -147,8 +147,7 @@ pub(super) struct Sender {
     last_of_key: BTreeMap<u128, u64>,
     /// The predecessor of each rejected message, by its fingerprint. The next message of its key follows that one.
     before_refused: BTreeMap<u64, u64>,
-    /// How often each record without an offset and a time was sent, by the hash of its place and its bytes.
-    undated: BTreeMap<u128, u32>,
+    twins: Twins,
     pub(super) sent: u64,
     /// Sent delayed messages whose timer keys the broker could not register.
     pub(super) without_timer_key: u64,
@@ -173,7 +172,7 @@ impl Sender {
             batch_bytes: 0,
             last_of_key: BTreeMap::new(),
             before_refused: BTreeMap::new(),
-            undated: BTreeMap::new(),
+            twins: Twins::default(),
             sent: 0,
             without_timer_key: 0,
             not_sent: NotSent::default(),
@@ -237,17 +236,9 @@ impl Sender {
         let Salvaged { group, queue, offset, stored_ms, .. } = message;
         // An earlier run may have stored only the last value of a key. If the broker dropped that as a repeat, an older one would win.
         let run = if overwrites { " overwrite" } else { "" };
-        let mut place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
+        let place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
         let encoded = record.encode();
-        // The broker would take the second of two equal records for a repeat. Only equal ones are counted: a repeated command must
-        // give a record the same place, even if it can read more or fewer of the others.
-        if message.state == MessageState::Unknown && stored_ms.is_none() {
-            let equal = self.undated.entry(hash128(&[place.as_bytes(), &encoded].concat())).or_default();
-            if *equal > 0 {
-                place = format!("{place} {equal}");
-            }
-            *equal += 1;
-        }
+        let place = self.twins.place(place, &encoded, &message.state, stored_ms, record.due_ms);
         let salvaged = SalvagedMessage { record: encoded, queue, place, stored_unix_ms, follows };
         let bytes = salvaged.record.len();
         let is_full = self.batch.len() >= BATCH_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX;
