@@ -196,6 +196,19 @@ fn salvage_copies_no_size_limit_and_warns_of_one_at_the_target() {
 }
 
 #[test]
+fn salvage_says_that_its_file_is_incomplete_if_a_send_fails() {
+    let ((local, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
+    local.client(&["topic", "create", "slow", "--queues", "1"]).code(0);
+    local.client(&["send", "slow", "--body", "job", "--count", "100"]).code(0);
+    target.client(&["topic", "create", "slow", "--queues", "1", "--max-messages-per-second", "1"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
+    let failed =
+        target.client(&["log", "salvage", arg(&data), "--to", arg(&saved), "--timeout", "2s"]).code(1);
+    assert!(failed.err.contains("saved.jsonl may be incomplete"), "{failed:?}");
+}
+
+#[test]
 fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let with_value = |body: &str| {
         let (local, _) = Local::start(1, 1);

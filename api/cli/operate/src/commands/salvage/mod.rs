@@ -99,6 +99,9 @@ impl SalvageArgs {
         // This stops the reading, which then removes its temporary files.
         drop(receiver);
         let read = reading.await;
+        if let Some(to) = self.to.as_ref().filter(|_| !matches!((&copied, &read), (Ok(()), Ok(Ok(()))))) {
+            note(&format!("warning: {} may be incomplete. Repeat the command with a new file", to.display()));
+        }
         copied?;
         read.map_err(unread)?.map_err(|error| self.failure(error))?;
         self.report(&copy, endpoint.as_ref())

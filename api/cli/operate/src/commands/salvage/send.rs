@@ -361,7 +361,7 @@ impl Sender {
         }
         let sent = self.sent;
         let tail = format!(
-            " ({sent} messages were sent before this. If you repeat the command within 10 minutes, they are not stored twice)"
+            " ({sent} messages were sent before this. If you repeat the command, those of the last 10 minutes are not stored twice)"
         );
         Failure::from(error).reworded(|text| text + &tail)
     }
