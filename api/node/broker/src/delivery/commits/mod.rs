@@ -150,7 +150,7 @@ impl Commits {
     /// Tries until the deadline to write the commit that waits for a queue. Its offset must not be reported instead: only the state
     /// machine knows whether a reset has overtaken it.
     pub(crate) async fn flush(&self, broker: &Broker, key: &Key, deadline: Instant) {
-        join_all(self.checks(broker, |it| it == key, deadline)).await;
+        Box::pin(self.check_queue(broker, key, deadline)).await;
         let Some(offset) = self.waiting(key) else { return };
         while Instant::now() < deadline {
             // An attempt is short, because the commits of the broker group's other queues wait for its end.
@@ -208,7 +208,7 @@ impl Commits {
     async fn write_last(&self, broker: &Broker, of: Option<&str>, check_wait: Duration) {
         let write = || -> BoxFuture<'_, ()> { Box::pin(self.write_waiting(broker, of, OFFSET_WAIT)) };
         let mut all = vec![write()];
-        for check in self.checks(broker, |key| of.is_none_or(|of| of == key.0), Instant::now() + check_wait) {
+        for check in self.checks(broker, of, Instant::now() + check_wait) {
             all.push(Box::pin(async move {
                 if check.await {
                     write().await;

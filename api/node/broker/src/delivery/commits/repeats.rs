@@ -18,6 +18,12 @@ use super::{Commit, Commits, Key, holder_of};
 use crate::Broker;
 use crate::limits::{COMMIT_INTERVAL, COMMITS_AT_ONCE};
 
+impl Commit {
+    fn is_unchecked_repeat(&self) -> bool {
+        self.needs_check && !self.waits()
+    }
+}
+
 impl Commits {
     /// Marks the one-way commit that was just noted. `level` is that of its arrival: below level 12 the state machine does not date
     /// resets, so it could not reject this commit after one, not even when the level has been raised.
@@ -34,21 +40,29 @@ impl Commits {
     pub(super) async fn watch_repeats(&self, broker: &Broker) {
         loop {
             let _ = timeout(COMMIT_INTERVAL, self.repeated.notified()).await;
-            join_all(self.checks(broker, |_| true, Instant::now() + COMMIT_INTERVAL)).await;
+            join_all(self.checks(broker, None, Instant::now() + COMMIT_INTERVAL)).await;
         }
     }
 
-    /// One future for each broker group with wanted repeats. It returns whether a repeat now waits to be written.
+    /// Checks the repeat of one queue. A rebalance asks for each of its queues, so this must not read the commits of the others.
+    pub(super) async fn check_queue(&self, broker: &Broker, key: &Key, deadline: Instant) {
+        let Some(commit) = self.lock().get(key).copied().filter(Commit::is_unchecked_repeat) else { return };
+        let catalog = broker.node.catalog();
+        self.check(broker, &catalog, key, commit, deadline).await;
+    }
+
+    /// One future for each broker group with repeats of the consumer group `of`, or of all. It returns whether a repeat now waits to be
+    /// written.
     pub(super) fn checks<'a>(
         &'a self,
         broker: &'a Broker,
-        is_wanted: impl Fn(&Key) -> bool,
+        of: Option<&str>,
         deadline: Instant,
     ) -> Vec<BoxFuture<'a, bool>> {
         let catalog = broker.node.catalog();
         let mut by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'a, bool>>> = BTreeMap::new();
         for (key, commit) in self.lock().iter() {
-            if commit.needs_check && !commit.waits() && is_wanted(key) {
+            if commit.is_unchecked_repeat() && of.is_none_or(|of| of == key.0) {
                 let (holder, catalog, key, commit) =
                     (holder_of(&catalog, key), catalog.clone(), key.clone(), *commit);
                 let check = async move { self.check(broker, &catalog, &key, commit, deadline).await };
