@@ -2,6 +2,7 @@
 
 mod availability;
 mod check;
+mod jobs;
 mod planted;
 mod print;
 mod run;
@@ -112,7 +113,7 @@ impl Command {
     async fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Command::Run(arguments) => arguments.run().await,
-            Command::Suite(arguments) => arguments.run().await,
+            Command::Suite(arguments) => arguments.run(),
             Command::Planted(arguments) => arguments.run(),
             Command::Availability(arguments) => arguments.run().await,
             Command::Check(arguments) => arguments.run(),

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -10,7 +9,7 @@ use indicatif::MultiProgress;
 use serde_json::json;
 
 use super::run::{CommonArgs, commit};
-use super::{Format, on_this_thread, print};
+use super::{Format, jobs, print};
 use crate::cluster::Binary;
 use crate::planted::{Catch, CaughtBy, Hunt, VARIABLE, all_hunts};
 use crate::run::{Report, RunOptions, run_with};
@@ -56,7 +55,12 @@ impl PlantedArgs {
             .collect();
         anyhow::ensure!(!chosen.is_empty(), "unknown bug: --bug accepts {}", names());
         let directory = std::path::absolute(self.common.out.join("planted"))?;
-        let catches = self.hunt_all(&chosen, &directory, &binary)?;
+        let bars = MultiProgress::new();
+        let catches = jobs::map(self.jobs, &chosen, async |hunt: &Hunt<Work>| {
+            let catch = self.hunt(hunt, &directory, &binary, &bars).await;
+            bars.suspend(|| eprintln!("{}", row(&catch)));
+            Ok(catch)
+        })?;
         match self.output {
             Format::Json => println!("{}", json!({ "bugs": catches })),
             Format::Text => table(&chosen, &catches),
@@ -64,38 +68,6 @@ impl PlantedArgs {
         std::fs::create_dir_all(&directory)?;
         std::fs::write(directory.join("planted.json"), serde_json::to_vec_pretty(&catches)?)?;
         Ok(ExitCode::from(u8::from(!catches.iter().all(Catch::is_good))))
-    }
-
-    /// Returns the results in the order of `hunts`. Each job has a thread: the checkers of one run must not stall the clients of
-    /// another, which would count as a violation there.
-    fn hunt_all(
-        &self,
-        hunts: &[Hunt<Work>],
-        directory: &Path,
-        binary: &Binary,
-    ) -> anyhow::Result<Vec<Catch>> {
-        let (next, bars) = (AtomicUsize::new(0), MultiProgress::new());
-        let job = || {
-            on_this_thread(async {
-                let mut catches = Vec::new();
-                loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(hunt) = hunts.get(number) else { return Ok(catches) };
-                    let catch = self.hunt(hunt, directory, binary, &bars).await;
-                    bars.suspend(|| eprintln!("{}", row(&catch)));
-                    catches.push((number, catch));
-                }
-            })
-        };
-        let ended: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
-            let jobs: Vec<_> = (0..self.jobs).map(|_| scope.spawn(job)).collect();
-            jobs.into_iter()
-                .map(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-                .collect()
-        });
-        let mut catches: Vec<_> = ended?.into_iter().flatten().collect();
-        catches.sort_by_key(|(number, _)| *number);
-        Ok(catches.into_iter().map(|(_, catch)| catch).collect())
     }
 
     async fn hunt(

@@ -1,14 +1,15 @@
 //! `jepsen suite`
 
 use std::process::ExitCode;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::Args;
+use indicatif::MultiProgress;
 use serde_json::json;
 
-use super::Format;
-use super::print;
 use super::run::{CommonArgs, commit, parse_nodes};
+use super::{Format, jobs, print};
 use crate::cluster::{Binary, Protection};
 use crate::run::{RunOptions, run_with};
 use crate::suite::{Budget, Ending, Entry, Progress, Tier, entries};
@@ -34,6 +35,9 @@ pub struct SuiteArgs {
     /// Start no more runs after this many minutes [default: 60 for the long tier, no limit for the push tier]
     #[arg(long)]
     minutes: Option<u64>,
+    /// Number of runs at the same time, each in its own cluster
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
     #[command(flatten)]
     common: CommonArgs,
     /// Output format
@@ -44,7 +48,7 @@ pub struct SuiteArgs {
 const LONG_MINUTES: u64 = 60;
 
 impl SuiteArgs {
-    pub async fn run(self) -> anyhow::Result<ExitCode> {
+    pub fn run(self) -> anyhow::Result<ExitCode> {
         let binary = Binary::find(self.common.binary.as_deref())?;
         let (tier, nodes, seed) = (self.tier, self.nodes, self.seed);
         // A continued suite must not mix runs with and without protection.
@@ -56,31 +60,40 @@ impl SuiteArgs {
             // The push tier always starts from the beginning.
             let _ = std::fs::remove_dir_all(&directory);
         }
-        let mut progress = Progress::open(&directory, tier, nodes, seed)?;
+        let progress = Progress::open(&directory, tier, nodes, seed)?;
         let minutes = self.minutes.or((tier == Tier::Long).then_some(LONG_MINUTES));
         let budget = Budget::new(minutes.map(|minutes| Duration::from_secs(minutes * 60)));
         let all = entries(tier, nodes, seed);
-        let mut ran = 0;
-        for (number, entry) in all.iter().enumerate() {
-            if progress.done.contains_key(&entry.name()) {
-                continue;
-            }
+        let left: Vec<&Entry> =
+            all.iter().filter(|entry| !progress.done.contains_key(&entry.name())).collect();
+        let earlier = progress.done.len();
+        let (progress, bars) = (Mutex::new(progress), MultiProgress::new());
+        jobs::map(self.jobs, &left, async |entry: &&Entry| {
             if !budget.is_left() {
-                break;
+                return Ok(());
             }
-            let ending = self.one(entry, &directory, &binary).await;
-            ran += 1;
-            eprintln!("{:>3}/{} {}", number + 1, all.len(), line(entry, &ending));
+            let ending = self.one(entry, &directory, &binary, &bars).await;
+            let mut progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
+            bars.suspend(|| {
+                eprintln!("{:>3}/{} {}", progress.done.len() + 1, all.len(), line(entry, &ending))
+            });
             progress.done.insert(entry.name(), ending);
-            progress.save(&directory)?;
-        }
+            progress.save(&directory)
+        })?;
+        let progress = progress.into_inner().unwrap_or_else(PoisonError::into_inner);
         let rows: Vec<(&Entry, &Ending)> =
             all.iter().filter_map(|entry| Some((entry, progress.done.get(&entry.name())?))).collect();
-        self.print(&rows, all.len(), ran, budget.elapsed());
+        self.print(&rows, all.len(), progress.done.len() - earlier, budget.elapsed());
         Ok(ExitCode::from(code(&rows, all.len(), tier)))
     }
 
-    async fn one(&self, entry: &Entry, directory: &std::path::Path, binary: &Binary) -> Ending {
+    async fn one(
+        &self,
+        entry: &Entry,
+        directory: &std::path::Path,
+        binary: &Binary,
+        bars: &MultiProgress,
+    ) -> Ending {
         let options = RunOptions {
             work: entry.work.clone(),
             nemeses: entry.nemeses.clone(),
@@ -96,7 +109,7 @@ impl SuiteArgs {
             commit: commit(),
             in_namespaces: false,
         };
-        let bar = print::spinner();
+        let bar = bars.add(print::spinner());
         let protection =
             if self.tier.leaves_unprotected(entry) { Protection::Off } else { self.common.protection() };
         let ended = run_with(protection, &options, binary, &bar).await;
