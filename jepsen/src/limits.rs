@@ -70,6 +70,8 @@ pub const LOG_LINE_CHARS_MAX: usize = 400;
 pub const OPERATIONS_DURING_FAULT_MIN: u64 = 20;
 /// Maximum operations of one run; they are kept in memory.
 pub const OPERATIONS_MAX: usize = 4_000_000;
+/// Maximum length of a name in a directory of Linux.
+pub const FILE_NAME_BYTES_MAX: usize = 255;
 /// Maximum length of the reason for a failure.
 pub const REASON_CHARS_MAX: usize = 160;
 /// The size of a large body.

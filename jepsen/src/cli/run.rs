@@ -10,7 +10,9 @@ use clap::Args;
 use super::Format;
 use super::print;
 use crate::cluster::{Binary, Protection};
+use crate::limits::FILE_NAME_BYTES_MAX;
 use crate::nemesis::Nemesis;
+use crate::recorder::digest;
 use crate::run::{RunOptions, run_with, unfit};
 use crate::workload::{AnyWorkload, Load, Work};
 
@@ -148,11 +150,7 @@ impl RunArgs {
         }
         let binary = Binary::find(self.common.binary.as_deref())?;
         let seed = self.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-        let nemeses = match self.nemesis.is_empty() {
-            true => "none".to_owned(),
-            false => self.nemesis.iter().map(|nemesis| nemesis.name()).collect::<Vec<_>>().join("+"),
-        };
-        let name = format!("{work}-{nemeses}-{}n-{seed}", self.nodes);
+        let name = directory_name(&work, &self.nemesis, self.nodes, seed);
         let options = RunOptions {
             work,
             nemeses: self.nemesis.clone(),
@@ -176,8 +174,39 @@ impl RunArgs {
     }
 }
 
+/// The name of a run's directory. A list of faults that is too long for a file name is replaced by its digest.
+fn directory_name(work: &Work, nemeses: &[Nemesis], nodes: usize, seed: u64) -> String {
+    let faults = match nemeses.is_empty() {
+        true => "none".to_owned(),
+        false => nemeses.iter().map(|nemesis| nemesis.name()).collect::<Vec<_>>().join("+"),
+    };
+    let name = format!("{work}-{faults}-{nodes}n-{seed}");
+    match name.len() <= FILE_NAME_BYTES_MAX {
+        true => name,
+        false => format!("{work}-{:016x}-{nodes}n-{seed}", digest(faults.as_bytes())),
+    }
+}
+
 /// The planted bug from the environment, so that the command for repeating the run contains it.
 fn planted() -> Vec<(String, String)> {
     const NAME: &str = "LEDGERMQ_PLANTED_BUG";
     std::env::var(NAME).ok().map(|value| (NAME.to_owned(), value)).into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::Workload;
+
+    #[test]
+    fn a_run_with_all_faults_gets_a_directory_of_its_own() {
+        let (work, scratch) = (Work::from(Workload::Queue), tempfile::tempdir().unwrap());
+        assert_eq!(
+            directory_name(&work, &[Nemesis::Kill, Nemesis::Partition], 3, 7),
+            "queue-kill+partition-3n-7"
+        );
+        for nemeses in [Nemesis::all(), &Nemesis::all()[1..]] {
+            std::fs::create_dir(scratch.path().join(directory_name(&work, nemeses, 5, u64::MAX))).unwrap();
+        }
+    }
 }
