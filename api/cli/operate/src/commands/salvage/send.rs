@@ -361,7 +361,8 @@ impl Sender {
         }
         let sent = self.sent;
         let tail = format!(
-            " ({sent} messages were sent before this. If you repeat the command, those of the last 10 minutes are not stored twice)"
+            " ({sent} messages were sent before this. A repeat of the command starts with the first message, and stores again each \
+             one that it sends more than 10 minutes after this run did)"
         );
         Failure::from(error).reworded(|text| text + &tail)
     }
