@@ -13,6 +13,7 @@ pub fn map<I: Sync, T: Send>(
 ) -> anyhow::Result<Vec<T>> {
     let next = AtomicUsize::new(0);
     let job = || {
+        let _end = EndOfItems { next: &next, count: items.len() };
         on_this_thread(async {
             let mut results = Vec::new();
             loop {
@@ -31,6 +32,18 @@ pub fn map<I: Sync, T: Send>(
     let mut results: Vec<_> = ended?.into_iter().flatten().collect();
     results.sort_by_key(|(number, _)| *number);
     Ok(results.into_iter().map(|(_, result)| result).collect())
+}
+
+/// When a job ends, also by an error or a panic, the other jobs take no more items.
+struct EndOfItems<'a> {
+    next: &'a AtomicUsize,
+    count: usize,
+}
+
+impl Drop for EndOfItems<'_> {
+    fn drop(&mut self) {
+        self.next.fetch_max(self.count, Ordering::Relaxed);
+    }
 }
 
 #[cfg(test)]

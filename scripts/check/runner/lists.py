@@ -106,10 +106,9 @@ BEFORE_RELEASE = [
            "raft/placement/"),
     online("planted-long", f'{JEPSEN} planted --jobs 2 --binary "$PROGRAMS/ledgermq-planted" {RESULTS}', 20),
     # The suite continues from its own directory, which must belong to this commit. Its own time limit would leave runs out.
-    # It runs beside the steps above, but not beside the one that measures.
-    isolated("clusters-long",
-             f'{JEPSEN} suite --tier long --minutes 1440 --jobs 2 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 100,
-             after=("cost",)),
+    # Its two clusters nearly fill two cores, so no step with official clients may run beside it.
+    online("clusters-long",
+           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 2 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 100),
     # `cargo fuzz` sets this flag, and the entry points of the protocols exist only with it.
     compute("fuzz-targets", "RUSTFLAGS='--cfg fuzzing' cargo check --locked --keep-going --manifest-path api/fuzz/Cargo.toml", 8,
             ("api/fuzz/", "raft/machine/tests/")),
