@@ -82,6 +82,17 @@ impl Volume {
         }
     }
 
+    /// Unmounts it in all other mount namespaces, too, by replacing the mount point. Call it after [`Volume::unmount`]. Each namespace
+    /// that any program has created meanwhile has a copy of the mount. A copy keeps the old loop device, which would later write its
+    /// cached blocks into the image, and so damage the file system of the next mount.
+    pub fn unmount_copies(&self) -> Result<(), ChaosError> {
+        let what = || ChaosError::io(format!("replace {}", self.mount.display()));
+        if self.mount.exists() {
+            std::fs::remove_dir(&self.mount).map_err(what())?;
+        }
+        std::fs::create_dir(&self.mount).map_err(what())
+    }
+
     /// Whether it is mounted and was not shut down.
     pub fn takes_files(&self) -> bool {
         let trial = self.mount.join("trial");

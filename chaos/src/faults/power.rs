@@ -76,6 +76,7 @@ fn remount(
     if volume.mounted().is_some() {
         volume.unmount()?;
     }
+    volume.unmount_copies()?;
     volume.mount(lock)?;
     disk::throttle(cluster, state, node).map(|_| ())
 }

@@ -1,5 +1,7 @@
 //! Tests that a power failure loses exactly the unsynced data.
 
+use std::io::Read;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::faults::probe::{answers, ask, ask_within, installed, machines, template};
@@ -23,6 +25,26 @@ fn what_was_synced_stays_and_everything_else_is_gone() {
     guard.heal().expect("healed");
     assert_ne!(answers(node.address()), before);
     assert_eq!(ask(node.address(), "write kept -again").as_deref(), Some("ok"));
+}
+
+/// The old file system would later write its cached blocks into the image of the new one.
+#[test]
+fn another_mount_namespace_does_not_keep_the_old_file_system() {
+    let root = tempfile::tempdir().unwrap();
+    let Some(cluster) = machines(root.path(), &template()) else { return };
+    answers(cluster.node(1).address());
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--mount", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut other = unshare.spawn().unwrap();
+    other.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    let mount = cluster.node(1).directory().parent().unwrap().display().to_string();
+    let table = format!("/proc/{}/mountinfo", other.id());
+    let has_copy = || std::fs::read_to_string(&table).unwrap().contains(&mount);
+    let had_copy = has_copy();
+    let guard = installed(&cluster, "power-failure", &[1]);
+    let keeps_copy = guard.is_some() && has_copy();
+    other.wait().unwrap();
+    assert!(had_copy && !keeps_copy, "before: {had_copy}, after: {keeps_copy}");
 }
 
 /// A killed process resets its connections; a machine without power sends nothing.
@@ -68,8 +90,7 @@ fn a_power_failure_that_got_stuck_halfway_is_healed() {
     let mount = node.directory().parent().unwrap();
     let shutdown = "import fcntl, os, struct, sys; \
         fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
-    let python =
-        std::process::Command::new("/usr/bin/python3").args(["-c", shutdown]).arg(mount).status().unwrap();
+    let python = Command::new("/usr/bin/python3").args(["-c", shutdown]).arg(mount).status().unwrap();
     assert!(python.success());
     assert!(std::fs::write(mount.join("file"), "x").is_err(), "the file system is shut down");
     cluster.heal_faults().expect("healed");
