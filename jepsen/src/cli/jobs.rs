@@ -34,7 +34,7 @@ pub fn map<I: Sync, T: Send>(
     Ok(results.into_iter().map(|(_, result)| result).collect())
 }
 
-/// When a job ends, also by an error or a panic, the other jobs take no more items.
+/// Marks all items as taken when a job ends. So an error or a panic in one job stops the other jobs after their current item.
 struct EndOfItems<'a> {
     next: &'a AtomicUsize,
     count: usize,
