@@ -35,6 +35,11 @@ pub(super) fn fail(cluster: &Inner, lock: &Lock, active: &ActiveFault) -> Result
     network::refused(&state)?;
     python().map_err(Refusal::Skipped)?;
     let processes = running(cluster, active)?;
+    let volumes: Vec<Volume> = active.nodes.iter().map(|node| Volume::of(&cluster.file, *node)).collect();
+    // The ioctl would otherwise shut down the file system that has the mount point.
+    if let Some(volume) = volumes.iter().find(|volume| volume.mounted().is_none()) {
+        return Err(Refusal::Skipped(format!("{} is not mounted", volume.mount.display())));
+    }
     // The network first, so that peers notice nothing of the next steps.
     network::apply(&state)?;
     for (_, process) in &processes {
@@ -44,7 +49,6 @@ pub(super) fn fail(cluster: &Inner, lock: &Lock, active: &ActiveFault) -> Result
         // The process must not notice that its disk fails.
         process.wait_stopped(STOPS_WITHIN);
     }
-    let volumes: Vec<Volume> = active.nodes.iter().map(|node| Volume::of(&cluster.file, *node)).collect();
     let mounts: Vec<String> = volumes.iter().map(|volume| volume.mount.display().to_string()).collect();
     let arguments: Vec<&str> =
         ["-I", "-c", SHUTDOWN].into_iter().chain(mounts.iter().map(String::as_str)).collect();
