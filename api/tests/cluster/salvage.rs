@@ -206,6 +206,7 @@ fn salvage_says_that_its_file_is_incomplete_if_a_send_fails() {
     let failed =
         target.client(&["log", "salvage", arg(&data), "--to", arg(&saved), "--timeout", "2s"]).code(1);
     assert!(failed.err.contains("saved.jsonl may be incomplete"), "{failed:?}");
+    assert!(failed.err.contains("stores a message again"), "{failed:?}");
 }
 
 #[test]
@@ -225,6 +226,12 @@ fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     salvage(&["--overwrite"]);
     let repeated = salvage(&[]);
     assert!(repeated.out.contains("Nothing is lost"), "the target has the value: {repeated:?}");
+
+    // The target still knows the salvaged value as a repeat, but its key has another value now.
+    target.client(&["send", "prices", "--key", "k", "--body", "older"]).code(0);
+    salvage(&["--overwrite"]);
+    let value = target.client(&["topic", "get", "prices", "--key", "k"]).code(0);
+    assert!(value.out.contains("newest"), "{value:?}");
 }
 
 #[test]

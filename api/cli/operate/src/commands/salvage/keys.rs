@@ -9,6 +9,8 @@ use proto::admin::{StoreSalvagedRequest, StoreSalvagedResponse};
 use store::record::MessageRecord;
 use wire::properties::TIMER_KEY;
 
+use super::REPEAT_DOUBLES;
+
 /// The decisions that the salvaged log does not confirm, and those that the broker has not made.
 #[derive(Debug, Default)]
 pub(super) struct KeyChecks {
@@ -70,7 +72,7 @@ impl KeyChecks {
         if by_time > 0 {
             warnings.push(format!(
                 "{by_time} values of compacted topics were left out only because of the times of the target's values. If the \
-                 target was filled with older values, repeat the command with --overwrite within 10 minutes"
+                 target was filled with older values, repeat the command with --overwrite. {REPEAT_DOUBLES}"
             ));
         }
         if unchecked > 0 {

@@ -31,6 +31,9 @@ use self::send::Sender;
 
 /// Maximum messages that were read but not copied yet.
 const QUEUED_MAX: usize = 32;
+/// Follows each text after which an operator may repeat the command.
+const REPEAT_DOUBLES: &str = "A repeat starts with the first message of all topics, and stores a message again if the target stored it \
+                              more than 10 minutes earlier";
 
 /// Arguments of `log salvage`.
 #[derive(Debug, Args)]
@@ -51,7 +54,7 @@ pub struct SalvageArgs {
     /// copied whole
     #[arg(long)]
     unacked: bool,
-    /// Let the values of compacted topics replace those of the target, even newer ones
+    /// Let the values of compacted topics replace those of the target, even newer ones. Each run stores all these values again
     #[arg(long, requires = "cluster")]
     overwrite: bool,
     /// Stop if the broker does not accept a message within this time
@@ -99,12 +102,17 @@ impl SalvageArgs {
         // This stops the reading, which then removes its temporary files.
         drop(receiver);
         let read = reading.await;
-        if let Some(to) = self.to.as_ref().filter(|_| !matches!((&copied, &read), (Ok(()), Ok(Ok(()))))) {
+        let Err(failure) = copied.and_then(|()| read.map_err(unread)?.map_err(|error| self.failure(error)))
+        else {
+            return self.report(&copy, endpoint.as_ref());
+        };
+        if let Some(to) = &self.to {
             note(&format!("warning: {} may be incomplete. Repeat the command with a new file", to.display()));
         }
-        copied?;
-        read.map_err(unread)?.map_err(|error| self.failure(error))?;
-        self.report(&copy, endpoint.as_ref())
+        match &copy.sender {
+            Some(sender) => Err(sender.interrupted_by(failure)),
+            None => Err(failure),
+        }
     }
 
     fn failure(&self, error: SalvageError) -> Failure {

@@ -17,6 +17,7 @@ use terminal::target::ADMIN_TIMEOUT;
 use tonic::Code;
 use wire::properties::TIMER_KEY;
 
+use super::REPEAT_DOUBLES;
 use super::keys::{KeyChecks, key_hash};
 use super::twins::Twins;
 
@@ -137,8 +138,8 @@ pub(super) struct Sender {
     /// Those that had a size limit and have none there, each with that limit.
     unlimited: BTreeMap<String, u64>,
     timeout: Duration,
-    /// Whether the values of compacted topics replace those at the broker, whatever their times are.
-    overwrites: bool,
+    /// The start of this run, if the values of compacted topics replace those at the broker, whatever their times are.
+    overwrites_since_ms: Option<u64>,
     /// Messages of one topic for the next call, each with its id.
     batch: Vec<(String, SalvagedMessage)>,
     batch_topic: String,
@@ -166,7 +167,7 @@ impl Sender {
             limited: BTreeSet::new(),
             unlimited: BTreeMap::new(),
             timeout,
-            overwrites,
+            overwrites_since_ms: overwrites.then(raft::clock::now_ms),
             batch: Vec::new(),
             batch_topic: String::new(),
             batch_bytes: 0,
@@ -192,7 +193,7 @@ impl Sender {
             format!(
                 "topic {topic} has --retention-bytes at the target, which can delete salvaged messages before a consumer reads them. \
                  Check its first offsets with `ledgermq topic describe {topic}`. If messages are missing and the topic has only salvaged \
-                 ones, delete it, and repeat the command within 10 minutes. A later repeat stores the messages of all topics again"
+                 ones, delete it, and repeat the command. {REPEAT_DOUBLES}"
             )
         };
         let of_unlimited = |(topic, bytes): (&String, &u64)| {
@@ -231,11 +232,12 @@ impl Sender {
             .and_then(|key| self.last_of_key.insert(key, fingerprint(&record)));
         // Without the tables, the time may be that of a record's relocation.
         let known_ms = message.stored_ms.filter(|_| message.state != MessageState::Unknown);
-        let overwrites = self.overwrites && is_compacted;
-        let stored_unix_ms = (!overwrites).then_some(known_ms.unwrap_or(0));
+        let overwrites = self.overwrites_since_ms.filter(|_| is_compacted);
+        let stored_unix_ms = overwrites.is_none().then_some(known_ms.unwrap_or(0));
         let Salvaged { group, queue, offset, stored_ms, .. } = message;
-        // An earlier run may have stored only the last value of a key. If the broker dropped that as a repeat, an older one would win.
-        let run = if overwrites { " overwrite" } else { "" };
+        // No value that overwrites may count as a repeat of an earlier run. If the broker dropped the last value of a key as a repeat,
+        // another value would win.
+        let run = overwrites.map(|since_ms| format!(" overwrite {since_ms}")).unwrap_or_default();
         let place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
         let encoded = record.encode();
         let place = self.twins.place(place, &encoded, &message.state, stored_ms, record.due_ms);
@@ -262,7 +264,7 @@ impl Sender {
         }
         match self.send_all(batch.iter().map(|(_, message)| message.clone()).collect()).await {
             Ok(()) => return Ok(()),
-            Err(error) if !is_about_message(&error) => return Err(self.failure(error)),
+            Err(error) if !is_about_message(&error) => return Err(failure(error)),
             Err(_) => {}
         }
         for (id, message) in batch {
@@ -279,7 +281,7 @@ impl Sender {
                         self.not_sent.refusals.insert(id, error.to_string());
                     }
                 }
-                Err(error) => return Err(self.failure(error)),
+                Err(error) => return Err(failure(error)),
             }
         }
         Ok(())
@@ -354,18 +356,19 @@ impl Sender {
         Ok(())
     }
 
-    fn failure(&self, error: ClientError) -> Failure {
-        if has_code(&error, Code::Unimplemented) {
-            return Failure::Failed("the broker is too old for salvaged messages".to_owned())
-                .advise("upgrade it, or run this command with the broker's version of ledgermq");
-        }
+    /// Adds to a failure of the run what the operator must know before a repeat.
+    pub(super) fn interrupted_by(&self, failure: Failure) -> Failure {
         let sent = self.sent;
-        let tail = format!(
-            " ({sent} messages were sent before this. A repeat of the command starts with the first message, and stores again each \
-             one that it sends more than 10 minutes after this run did)"
-        );
-        Failure::from(error).reworded(|text| text + &tail)
+        failure.reworded(|text| format!("{text} ({sent} messages were sent before this. {REPEAT_DOUBLES})"))
     }
+}
+
+fn failure(error: ClientError) -> Failure {
+    if has_code(&error, Code::Unimplemented) {
+        return Failure::Failed("the broker is too old for salvaged messages".to_owned())
+            .advise("upgrade it, or run this command with the broker's version of ledgermq");
+    }
+    error.into()
 }
 
 /// The hash of the topic and the key by which a message may replace an earlier one of the salvaged log. That log has replaced
