@@ -90,11 +90,13 @@ for file in usr/bin/ledgermq usr/lib/systemd/system/ledgermq.service usr/lib/sys
   usr/share/{bash-completion/completions/ledgermq,zsh/vendor-completions/_ledgermq,fish/vendor_completions.d/ledgermq.fish}; do
   grep -q "root/root .* ./$file\$" "$scratch/contents" || wrong "the Debian package has no /$file"
 done
+# These pipes avoid `grep -q`: it ends at the first match, and the writer can then fail.
 dpkg-deb --fsys-tarfile "$package" | tar --extract --to-stdout ./usr/lib/systemd/system/ledgermq.service |
-  grep -q '^ExecStart=/usr/bin/ledgermq serve ' || wrong "the package's unit does not start the package's binary"
-dpkg-deb --field "$package" Depends | grep -qw ca-certificates ||
+  grep '^ExecStart=/usr/bin/ledgermq serve ' > /dev/null || wrong "the package's unit does not start the package's binary"
+dpkg-deb --field "$package" Depends | grep -w ca-certificates > /dev/null ||
   wrong "the Debian package does not depend on ca-certificates, without which no s3:// address works"
-dpkg-deb --field "$package" Description | grep -q 'RocketMQ 5 and 4' || wrong "the package's description does not name both protocols"
+dpkg-deb --field "$package" Description | grep 'RocketMQ 5 and 4' > /dev/null ||
+  wrong "the package's description does not name both protocols"
 
 command -v lintian > /dev/null || "$checkout/scripts/install/apt.sh" "to check the Debian package" lintian
 lintian --no-cfg --allow-root --fail-on error --tag-display-limit 0 ledgermq_*.deb || wrong "lintian finds errors"

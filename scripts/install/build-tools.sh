@@ -17,7 +17,7 @@ missing=()
 command -v c++ >/dev/null || missing+=(g++)
 # The bindings of RocksDB are generated with libclang. libclang-cpp is another library, and does not help.
 compgen -G '/usr/lib/llvm-*/lib/libclang[-.][s0-9]*' >/dev/null || [ -n "${LIBCLANG_PATH:-}" ] ||
-  ldconfig -p 2>/dev/null | grep -q 'libclang[-.0-9]*\.so' || missing+=(libclang-dev)
+  ldconfig -p 2>/dev/null | grep 'libclang[-.0-9]*\.so' >/dev/null || missing+=(libclang-dev)
 
 if [ ${#missing[@]} -gt 0 ]; then
   "$here/apt.sh" "to build RocksDB" "${missing[@]}"
