@@ -206,7 +206,7 @@ fn salvage_says_that_its_file_is_incomplete_if_a_send_fails() {
     let failed =
         target.client(&["log", "salvage", arg(&data), "--to", arg(&saved), "--timeout", "2s"]).code(1);
     assert!(failed.err.contains("saved.jsonl may be incomplete"), "{failed:?}");
-    assert!(failed.err.contains("stores a message again"), "{failed:?}");
+    assert!(failed.err.contains("It doubles the messages"), "{failed:?}");
 }
 
 #[test]
@@ -232,6 +232,35 @@ fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     salvage(&["--overwrite"]);
     let value = target.client(&["topic", "get", "prices", "--key", "k"]).code(0);
     assert!(value.out.contains("newest"), "{value:?}");
+}
+
+#[test]
+fn a_repeated_salvage_stores_the_last_value_of_a_key_that_an_interrupted_run_has_set_back() {
+    let ((source, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
+    source.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
+    source.client(&["send", "prices", "--key", "k", "--body", "old"]).code(0);
+    source.client(&["send", "prices", "--key", "other", "--body", "value", "--count", "200"]).code(0);
+    source.client(&["send", "prices", "--key", "k", "--body", "new"]).code(0);
+    source.local(&["kill", "1"]).code(0);
+    let data = data_of(&source, 1);
+    let salvage = |more: &[&str]| target.client(&[&["log", "salvage", arg(&data)], more].concat());
+    let limit =
+        |rate: &str| target.client(&["topic", "update", "prices", "--max-messages-per-second", rate]).code(0);
+    let value = || target.client(&["topic", "get", "prices", "--key", "k"]).code(0).out;
+
+    salvage(&[]).code(0);
+    limit("1");
+    salvage(&["--overwrite", "--timeout", "10s"]).code(1);
+    assert_eq!(value().trim(), "old");
+    limit("none");
+    salvage(&[]).code(0);
+    assert_eq!(value().trim(), "new");
+    let stored = || {
+        target.client(&["topic", "describe", "prices", "-o", "json"]).code(0).json()["queues"][0]["next_offset"].as_u64().unwrap()
+    };
+    let before = stored();
+    salvage(&[]).code(0);
+    assert_eq!(stored(), before);
 }
 
 #[test]

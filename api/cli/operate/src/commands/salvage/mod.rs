@@ -32,8 +32,8 @@ use self::send::Sender;
 /// Maximum messages that were read but not copied yet.
 const QUEUED_MAX: usize = 32;
 /// Follows each text after which an operator may repeat the command.
-const REPEAT_DOUBLES: &str = "A repeat starts with the first message of all topics, and stores a message again if the target stored it \
-                              more than 10 minutes earlier";
+const REPEAT_DOUBLES: &str = "A repeat sends all topics again from their start. It doubles the messages that the target stored more \
+                              than 10 minutes earlier, and can double the values of compacted topics at any time";
 
 /// Arguments of `log salvage`.
 #[derive(Debug, Args)]
@@ -160,7 +160,7 @@ impl SalvageArgs {
         match (copy.readable, sender.and_then(|sender| sender.not_sent.error())) {
             (0, _) => Err(Failure::Failed(format!("no message in {data} can be read"))),
             (_, None) => Ok(()),
-            (_, Some(error)) => Err(Failure::Failed(error)),
+            (_, Some(error)) => Err(Failure::Failed(format!("{error}. {REPEAT_DOUBLES}"))),
         }
     }
 

@@ -138,8 +138,10 @@ pub(super) struct Sender {
     /// Those that had a size limit and have none there, each with that limit.
     unlimited: BTreeMap<String, u64>,
     timeout: Duration,
-    /// The start of this run, if the values of compacted topics replace those at the broker, whatever their times are.
-    overwrites_since_ms: Option<u64>,
+    /// Whether the values of compacted topics replace those at the broker, whatever their times are.
+    overwrites: bool,
+    /// The start of this run.
+    began_ms: u64,
     /// Messages of one topic for the next call, each with its id.
     batch: Vec<(String, SalvagedMessage)>,
     batch_topic: String,
@@ -167,7 +169,8 @@ impl Sender {
             limited: BTreeSet::new(),
             unlimited: BTreeMap::new(),
             timeout,
-            overwrites_since_ms: overwrites.then(raft::clock::now_ms),
+            overwrites,
+            began_ms: raft::clock::now_ms(),
             batch: Vec::new(),
             batch_topic: String::new(),
             batch_bytes: 0,
@@ -232,12 +235,12 @@ impl Sender {
             .and_then(|key| self.last_of_key.insert(key, fingerprint(&record)));
         // Without the tables, the time may be that of a record's relocation.
         let known_ms = message.stored_ms.filter(|_| message.state != MessageState::Unknown);
-        let overwrites = self.overwrites_since_ms.filter(|_| is_compacted);
-        let stored_unix_ms = overwrites.is_none().then_some(known_ms.unwrap_or(0));
+        let overwrites = self.overwrites && is_compacted;
+        let stored_unix_ms = (!overwrites).then_some(known_ms.unwrap_or(0));
         let Salvaged { group, queue, offset, stored_ms, .. } = message;
-        // No value that overwrites may count as a repeat of an earlier run. If the broker dropped the last value of a key as a repeat,
-        // another value would win.
-        let run = overwrites.map(|since_ms| format!(" overwrite {since_ms}")).unwrap_or_default();
+        // No value of a compacted topic may count as a repeat of an earlier run: its key may have an older value again, which would
+        // then win. The broker's lookup of the key finds the values that it has already.
+        let run = if is_compacted { format!(" run {}", self.began_ms) } else { String::new() };
         let place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
         let encoded = record.encode();
         let place = self.twins.place(place, &encoded, &message.state, stored_ms, record.due_ms);
