@@ -239,7 +239,11 @@ fn a_repeated_salvage_stores_the_last_value_of_a_key_that_an_interrupted_run_has
     let ((source, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
     source.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
     source.client(&["send", "prices", "--key", "k", "--body", "old"]).code(0);
-    source.client(&["send", "prices", "--key", "other", "--body", "value", "--count", "200"]).code(0);
+    // The messages of a batch can have the same times, so the target cannot know their order.
+    let file = source.data.path().join("values.jsonl");
+    let values: Vec<_> = (0..200).map(|n| format!(r#"{{"key":"other","body":"v{n}"}}"#)).collect();
+    std::fs::write(&file, values.join("\n")).unwrap();
+    source.client(&["send", "prices", "--from-file", arg(&file)]).code(0);
     source.client(&["send", "prices", "--key", "k", "--body", "new"]).code(0);
     source.local(&["kill", "1"]).code(0);
     let data = data_of(&source, 1);

@@ -259,7 +259,7 @@ impl Copying {
             }
         }
         if let Some(sender) = &mut self.sender {
-            sender.flush().await?;
+            sender.finish().await?;
         }
         if let Some(file) = &mut self.file {
             file.finish()?;

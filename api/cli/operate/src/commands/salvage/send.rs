@@ -255,11 +255,21 @@ impl Sender {
         Ok(())
     }
 
-    /// Sends the waiting messages. If the broker rejects one of several, they are sent one by one.
+    /// Sends the last messages, and completes the counts.
     ///
     /// # Errors
     /// The broker cannot be reached, or accepts no messages.
-    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+    pub(super) async fn finish(&mut self) -> Result<(), Failure> {
+        self.flush().await?;
+        // The order of a value stays unknown only if the broker has no later value of the salvaged log.
+        let confirmed = self.not_sent.order_unknown.saturating_sub(self.keys.left_out_by_time());
+        self.not_sent.order_unknown -= confirmed;
+        self.not_sent.outdated += confirmed;
+        Ok(())
+    }
+
+    /// Sends the waiting messages. If the broker rejects one of several, they are sent one by one.
+    async fn flush(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
         if batch.is_empty() {
