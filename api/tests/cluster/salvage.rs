@@ -237,7 +237,9 @@ fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
 #[test]
 fn a_repeated_salvage_stores_the_last_value_of_a_key_that_an_interrupted_run_has_set_back() {
     let ((source, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
-    source.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
+    // The source must still have the outdated values when it is killed, so compaction waits.
+    let create = ["topic", "create", "prices", "--compact", "--compact-after", "1h", "--queues", "1"];
+    source.client(&create).code(0);
     source.client(&["send", "prices", "--key", "k", "--body", "old"]).code(0);
     // The messages of a batch can have the same times, so the target cannot know their order.
     let file = source.data.path().join("values.jsonl");
