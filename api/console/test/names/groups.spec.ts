@@ -153,7 +153,7 @@ test("a consumer group is paused and resumed", async ({ page, cluster }) => {
   await dialog.getByRole("button", { name: "Pause" }).click();
   await expect(page.getByText("This consumer group is paused")).toBeVisible();
   expect(await isPaused()).toBe(true);
-  await page.goto(`${cluster.http()}/console/groups`);
+  await page.goto(`${cluster.http()}/console/groups?q=${group}`);
   await expect(row(page, "Consumer groups", group)).toContainText("Paused");
   await page.getByRole("link", { name: group, exact: true }).click();
   await page.getByRole("button", { name: "Resume" }).click();

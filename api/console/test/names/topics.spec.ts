@@ -126,10 +126,13 @@ test("a name that is taken is refused by the server, and what was typed stays", 
 });
 
 test("topics are listed with their messages, size and last message", async ({ page, cluster }) => {
-  const [name, empty] = [await makeTopic(cluster), await makeTopic(cluster)];
+  // Earlier tests can fill the first page of the list, so the filter must match only these two topics.
+  const both = unique("sized");
+  const [name, empty] = [`${both}-full`, `${both}-empty`];
+  for (const topic of [name, empty]) await cluster.api("POST", "/topics", { name: topic, queues: 1 });
   for (let sent = 0; sent < 3; sent++) await send(cluster, name, { body: "x".repeat(2_048) });
   await page.goto(`${cluster.http()}/console/topics`);
-  await page.getByRole("searchbox").fill("topic-");
+  await page.getByRole("searchbox").fill(both);
   const heads = await page.getByRole("table", { name: "Topics" }).getByRole("columnheader").allInnerTexts();
   const cell = (of: string, title: string) => row(page, "Topics", of).getByRole("cell").nth(heads.findIndex((head) => head.trim() === title) - 1);
   await expect(cell(name, "Messages")).toHaveText("3", { timeout: 30_000 });
