@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use testkit::{Local, binary, by, ended, until};
+use testkit::{Local, binary, by, ended};
+
+use crate::cluster::recover::lose_and_recover_g1;
 
 #[test]
 fn no_import_or_export_continues_after_the_recovery_of_a_broker_group() {
@@ -30,15 +32,7 @@ fn no_import_or_export_continues_after_the_recovery_of_a_broker_group() {
     ends(-1, &format!("ulimit -c 0 -f 0; exec {export} --out file"));
     ends(0, &format!("{export} > $(echo file.*.partial)"));
 
-    for node in ["3", "2"] {
-        local.local(&["kill", node]).code(0);
-    }
-    let data = local.data.path().join("node2/data");
-    let recover = format!("ledgermq cluster recover --data {} --group g1 --yes", data.display());
-    until("node 1 misses the other nodes", || {
-        ends(0, &format!("{recover} && echo recovered || true")).out.ends_with("recovered\n")
-    });
-    local.local(&["restart", "2"]).code(0);
+    lose_and_recover_g1(&local);
     ends(0, "ledgermq send t --body later --delay 1h --timeout 60s");
 
     let refused = ends(2, &format!("cat rows | {import}"));

@@ -23,7 +23,7 @@ mod nodes;
 mod paths;
 mod placement;
 mod rebalance;
-mod recover;
+pub(crate) mod recover;
 mod recover_gaps;
 mod repair;
 mod resend;

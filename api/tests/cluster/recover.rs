@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
-use testkit::{Ended, Local, Machines, free_base_port, ledgermq, until};
+use testkit::{Ended, Local, Machines, free_base_port, ledgermq, until, until_ok};
 
 /// The data directory of a node.
 pub(crate) fn data_of(local: &Local, node: u64) -> PathBuf {
@@ -21,6 +21,22 @@ pub(crate) fn stored(described: Ended) -> u64 {
     let described = described.code(0).json();
     let queues = described["queues"].as_array().expect("queues").iter();
     queues.filter_map(|queue| queue["next_offset"].as_u64()).sum()
+}
+
+/// Kills nodes 2 and 3, the only voters of `g1`, and recovers `g1` on node 2. Node 1 has a replica without a vote.
+pub(crate) fn lose_and_recover_g1(local: &Local) {
+    // A recovery is refused if node 1 has an entry that node 2 lacks. So node 1 misses a write, which needs both voters.
+    local.local(&["kill", "1"]).code(0);
+    local.client_of(2, &["send", "missed-by-node-1", "--timeout", "60s"]).code(0);
+    for node in ["2", "3"] {
+        local.local(&["kill", node]).code(0);
+    }
+    local.local(&["restart", "1"]).code(0);
+    until_ok(|| match recover_g1(local, 2) {
+        done if done.code == 0 => Ok(()),
+        refused => Err(refused),
+    });
+    local.local(&["restart", "2"]).code(0);
 }
 
 fn recover(data: &Path, more: &[&str]) -> Ended {

@@ -311,8 +311,14 @@ fn nodes(walk: &mut Walk) {
 
     // The first node only watches how g1 loses its two voters.
     walk.site.run(1, "cluster remove-voter node1 --group g1 --yes");
+    walk.site.run(2, "topic create missed-by-node-1 --broker-group g1");
+    // A recovery is refused if node 1 has an entry that node 2 lacks. So node 1 misses a write, which needs both voters.
+    walk.site.kill(1);
+    walk.site.run(2, "send missed-by-node-1 --timeout 60s");
     walk.site.kill(2);
     walk.site.kill(5);
+    walk.site.launch(1, &[]);
+    walk.shows("cluster status", "node5");
     let recover = "cluster recover --data node2 --group g1 --yes";
     walk.refused(recover);
     walk.shows(recover, "the only voter of g1");

@@ -2,7 +2,7 @@
 
 use testkit::{Ended, Image, Local, Machines, ledgermq, until};
 
-use crate::cluster::recover::{arg, data_of};
+use crate::cluster::recover::lose_and_recover_g1;
 
 fn run(local: &Local, line: &str) -> Ended {
     local.client(&line.split(' ').collect::<Vec<_>>())
@@ -117,13 +117,7 @@ fn a_mirror_continues_after_a_recovery_that_lost_nothing() {
     run(&source, "send events --body first --timeout 60s").code(0);
     let target = paused_copy(&source.endpoint);
 
-    for node in ["3", "2"] {
-        source.local(&["kill", node]).code(0);
-    }
-    let data = data_of(&source, 2);
-    let recover = ["cluster", "recover", "--data", arg(&data), "--group", "g1", "--yes"];
-    ledgermq(&[&recover[..], &["--endpoint", source.endpoint.as_str()]].concat()).code(0);
-    source.local(&["restart", "2"]).code(0);
+    lose_and_recover_g1(&source);
     run(&source, "send events --body second --timeout 60s").code(0);
 
     run(&target, "mirror resume dr").code(0);
