@@ -13,10 +13,12 @@ use tokio::time::Instant;
 
 use super::operator::Notebook;
 use super::votes::Voteless;
-use super::{Move, Nemesis, Script};
+use super::{Move, Nemesis, Script, kind_of};
 use crate::client::Ended;
 use crate::cluster::{BROKER_GROUP, Brokers, Death};
-use crate::limits::{NEMESIS_PAUSE_MAX_MS, NEMESIS_PAUSE_MIN_MS, NEMESIS_START, STOP_PATIENCE};
+use crate::limits::{
+    NEMESIS_OVERTIME_MAX, NEMESIS_PAUSE_MAX_MS, NEMESIS_PAUSE_MIN_MS, NEMESIS_START, STOP_PATIENCE,
+};
 use crate::workload::Arena;
 
 /// The exit code of a node that stops because its disk failed.
@@ -39,6 +41,21 @@ pub struct Troubles {
     pub failed_clients: Vec<String>,
 }
 
+impl Troubles {
+    /// Each kind of fault that a nemesis must install, and how often it did. All kinds are required: a node that was killed,
+    /// but could not be damaged, does not count.
+    pub(crate) fn installed_kinds(&self, nemesis: Nemesis, nodes: usize) -> Vec<(String, u64)> {
+        let count = |kind: String| {
+            let faults = self.faults.iter().filter(|(by, fault)| {
+                *by == nemesis && fault.status == FaultStatus::Installed && kind_of(&fault.fault) == kind
+            });
+            let seen = faults.count() as u64;
+            (kind, seen)
+        };
+        Script::of(nemesis, nodes, &mut StdRng::seed_from_u64(0)).kinds().into_iter().map(count).collect()
+    }
+}
+
 /// How often a repair checks for ended nodes while it waits for the cluster to recover.
 const LOOK_FOR_DEAD_EVERY: Duration = Duration::from_secs(1);
 
@@ -53,6 +70,8 @@ pub struct Conductor {
     pub(super) notebook: tokio::sync::Mutex<Notebook>,
     /// Whether a planned fault makes nodes end.
     ends_nodes: bool,
+    /// The nemeses of the run.
+    nemeses: Vec<Nemesis>,
 }
 
 /// An active fault.
@@ -69,7 +88,15 @@ impl Conductor {
     pub fn new(brokers: Rc<Brokers>, arena: Rc<Arena>, nemeses: &[Nemesis]) -> Rc<Conductor> {
         let ends_nodes = nemeses.iter().any(|nemesis| nemesis.ends_nodes());
         let (troubles, hands, notebook) = Default::default();
-        Rc::new(Conductor { brokers, arena, troubles, hands, notebook, ends_nodes })
+        Rc::new(Conductor {
+            brokers,
+            arena,
+            troubles,
+            hands,
+            notebook,
+            ends_nodes,
+            nemeses: nemeses.to_vec(),
+        })
     }
 
     /// Names the topics whose retention the operator may raise.
@@ -78,7 +105,7 @@ impl Conductor {
     }
 
     /// Plays nemeses until `until`: one after the other, each at least once. With `overlap` all run at the same time, each on
-    /// its own. Heals everything at the end.
+    /// its own. They continue for a limited time while one of them still owes a fault. Heals everything at the end.
     pub async fn play(self: &Rc<Self>, nemeses: &[Nemesis], overlap: bool, until: Instant) {
         tokio::time::sleep(NEMESIS_START).await;
         let tracks: Vec<Vec<Nemesis>> = match overlap {
@@ -106,12 +133,27 @@ impl Conductor {
         self.troubles.take()
     }
 
+    /// Whether a nemesis has not installed all its faults yet. A fault is skipped if it finds no leader, no running node or no
+    /// file, and a later try usually succeeds. The operator makes up for its own actions.
+    fn owes(&self, nemesis: Nemesis) -> bool {
+        let installed = self.troubles.borrow().installed_kinds(nemesis, self.brokers.size());
+        nemesis != Nemesis::Operator && installed.iter().any(|(_, seen)| *seen == 0)
+    }
+
+    /// Whether no more faults begin. All nemeses end together, so that a late fault still meets those that it overlaps.
+    fn is_over(&self, until: Instant) -> bool {
+        let now = Instant::now();
+        let is_owed = || self.nemeses.iter().any(|nemesis| self.owes(*nemesis));
+        now >= until && (now >= until + NEMESIS_OVERTIME_MAX || !is_owed())
+    }
+
     async fn track(&self, number: u64, nemeses: &[Nemesis], until: Instant) {
         let mut choices = StdRng::seed_from_u64(self.arena.seed ^ (0x6e65_6d65 + number));
         let mut played = 0;
-        while Instant::now() < until {
-            // Each once in the given order, then at random.
-            let next = match nemeses.get(played) {
+        while !self.is_over(until) {
+            // Each once in the given order, then at random. After the planned end, those that owe a fault come first.
+            let owing = || nemeses.iter().find(|nemesis| Instant::now() >= until && self.owes(**nemesis));
+            let next = match nemeses.get(played).or_else(owing) {
                 Some(next) => *next,
                 None => nemeses[choices.random_range(0..nemeses.len())],
             };
@@ -136,7 +178,7 @@ impl Conductor {
                 Move::Operate(action) => self.operate(*action, choices, until).await,
                 Move::Repair => self.repair(script.nemesis, &damaged).await,
                 Move::TakeVotes { slot, target } => {
-                    if Instant::now() >= until {
+                    if self.is_over(until) {
                         return;
                     }
                     let taken = self.take_votes(script.nemesis, target, (choices.random(), &touched)).await;
@@ -148,7 +190,7 @@ impl Conductor {
                     }
                 }
                 Move::Inject { slot, fault, target } => {
-                    if Instant::now() >= until && active.is_empty() {
+                    if active.is_empty() && self.is_over(until) {
                         return;
                     }
                     let seed = choices.random();

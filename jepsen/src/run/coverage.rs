@@ -3,8 +3,6 @@
 use std::collections::HashMap;
 
 use checkers::history::{Call, Coverage, FaultStatus, Operation, Outcome, Subscription};
-use rand::SeedableRng;
-use rand::rngs::StdRng;
 
 use super::RunOptions;
 use super::final_reads::FinalReads;
@@ -13,7 +11,7 @@ use crate::cluster::broker_groups;
 use crate::limits::{
     DELIVERIES_MIN, OPERATIONS_DURING_FAULT_MIN, OPERATIONS_PER_SECOND_MIN, SENDS_PER_SECOND_MIN,
 };
-use crate::nemesis::{Nemesis, Script, Troubles, kind_of};
+use crate::nemesis::{Nemesis, Troubles};
 use crate::workload::{AnyWorkload, Needs, PROMOTION, Workload, library};
 
 /// The coverage goals of the faults and workloads.
@@ -28,9 +26,7 @@ pub fn of(options: &RunOptions, operations: &[Operation], troubles: &Troubles) -
             .filter(|(by, fault)| by == nemesis && fault.status == FaultStatus::Installed)
             .map(|(_, fault)| fault)
             .collect();
-        // Every part is required: a node that was killed, but could not be damaged, does not count.
-        for kind in Script::of(*nemesis, options.nodes, &mut StdRng::seed_from_u64(0)).kinds() {
-            let seen = installed.iter().filter(|fault| kind_of(&fault.fault) == kind).count() as u64;
+        for (kind, seen) in troubles.installed_kinds(*nemesis, options.nodes) {
             coverage.push(Coverage { what: format!("{kind} by {}", nemesis.name()), wanted: 1, seen });
         }
         if *nemesis == Nemesis::FsyncError {

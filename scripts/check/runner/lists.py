@@ -104,6 +104,9 @@ BEFORE_RELEASE = [
     online("oracle-long", script("jepsen/oracle/run.py", "--minutes 10 --seeds 1"), 11, "jepsen/oracle/"),
     online("zone-faults", f"{JEPSEN} run --nodes 5 --nemesis kill-zone --seconds 20 --seed 1 --binary {BROKER} {RESULTS}", 1,
            "raft/placement/"),
+    # No node has a table file in the first seconds, so this run holds only if it continues until its fault has happened.
+    online("late-fault", f"{JEPSEN} run --nemesis corrupt-tables --seconds 4 --seed 1 --binary {BROKER} {RESULTS}", 1,
+           "jepsen/src/nemesis/"),
     online("planted-long", f'{JEPSEN} planted --jobs 2 --binary "$PROGRAMS/ledgermq-planted" {RESULTS}', 20),
     # The suite continues from its own directory, which must belong to this commit. Its own time limit would leave runs out.
     # Its two clusters nearly fill two cores, so no step with official clients may run beside it.
