@@ -101,7 +101,9 @@ BEFORE_RELEASE = [
     online("clients-long", script("interop/run.py"), 15),
     online("clients4-long", script("interop/rocketmq4.py"), 15),
     online("machines-long", script("interop/machines/measure.py"), 15),
-    online("oracle-long", script("jepsen/oracle/run.py", "--minutes 10 --seeds 1"), 11, "jepsen/oracle/"),
+    # It runs beside the next three steps, which have no official clients.
+    Step("oracle-long", Lane.ISOLATED, script("jepsen/oracle/run.py", "--minutes 10 --seeds 1"), 11, needs=("build",),
+         after=("test", "machines-long"), paths=("jepsen/oracle/",)),
     online("zone-faults", f"{JEPSEN} run --nodes 5 --nemesis kill-zone --seconds 20 --seed 1 --binary {BROKER} {RESULTS}", 1,
            "raft/placement/"),
     # No node has a table file in the first seconds, so this run holds only if it continues until its fault has happened.
@@ -109,9 +111,9 @@ BEFORE_RELEASE = [
            "jepsen/src/nemesis/"),
     online("planted-long", f'{JEPSEN} planted --jobs 2 --binary "$PROGRAMS/ledgermq-planted" {RESULTS}', 20),
     # The suite continues from its own directory, which must belong to this commit. Its own time limit would leave runs out.
-    # Its two clusters nearly fill two cores, so no step with official clients may run beside it.
+    # Its three clusters fill two cores, so no step with official clients may run beside it.
     online("clusters-long",
-           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 2 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 100),
+           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 3 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 75),
     # `cargo fuzz` sets this flag, and the entry points of the protocols exist only with it.
     compute("fuzz-targets", "RUSTFLAGS='--cfg fuzzing' cargo check --locked --keep-going --manifest-path api/fuzz/Cargo.toml", 8,
             ("api/fuzz/", "raft/machine/tests/")),
