@@ -82,7 +82,7 @@ pub const PULL_WAIT: Duration = Duration::from_millis(1_000);
 pub const IMAGE_BYTES: u64 = 1 << 30;
 /// How long the cluster works undisturbed before the first fault.
 pub const NEMESIS_START: Duration = Duration::from_millis(1_500);
-/// How much longer than planned the faults of a run continue while one of them has only been skipped. A node may write its first
+/// How much longer than planned the faults of a run continue while one of them has not happened. A node may write its first
 /// table file only after a minute.
 pub const NEMESIS_OVERTIME_MAX: Duration = Duration::from_secs(120);
 /// The shortest pause between two faults, in milliseconds.

@@ -33,7 +33,7 @@ pub struct RunArgs {
     /// Run all faults at the same time instead of one after the other
     #[arg(long)]
     overlap: bool,
-    /// Length of the run. It continues for up to two more minutes until every fault has happened
+    /// Length of the run. It continues for up to two more minutes if a fault other than `operator` has not happened
     #[arg(long, default_value_t = 30)]
     seconds: u64,
     /// Seed of all random choices [default: random]

@@ -1,6 +1,7 @@
 //! Checks whether a run proves something: each nemesis really happened, and clients worked during it.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use checkers::history::{Call, Coverage, FaultStatus, Operation, Outcome, Subscription};
 
@@ -14,9 +15,16 @@ use crate::limits::{
 use crate::nemesis::{Nemesis, Troubles};
 use crate::workload::{AnyWorkload, Needs, PROMOTION, Workload, library};
 
+/// The length of a run, in seconds. Faults that begin after the planned end make it longer, so that the minimum rates still hold.
+fn seconds(options: &RunOptions, operations: &[Operation], troubles: &Troubles) -> u64 {
+    let first_ns = operations.iter().map(|operation| operation.invoke_ns).min().unwrap_or(0);
+    let last_ns = troubles.faults.iter().map(|(_, fault)| fault.from_ns).max().unwrap_or(0);
+    options.lasting.max(Duration::from_nanos(last_ns.saturating_sub(first_ns))).as_secs()
+}
+
 /// The coverage goals of the faults and workloads.
 pub fn of(options: &RunOptions, operations: &[Operation], troubles: &Troubles) -> Vec<Coverage> {
-    let wanted = options.lasting.as_secs() * OPERATIONS_PER_SECOND_MIN;
+    let wanted = seconds(options, operations, troubles) * OPERATIONS_PER_SECOND_MIN;
     let mut coverage =
         vec![Coverage { what: "operations".to_owned(), wanted, seen: operations.len() as u64 }];
     for nemesis in &options.nemeses {
@@ -126,7 +134,12 @@ pub fn of_states(options: &RunOptions, reads: &FinalReads) -> Vec<Coverage> {
 }
 
 /// Whether every topic got messages, so that every workload made progress.
-pub fn of_topics(options: &RunOptions, needs: &Needs, operations: &[Operation]) -> Vec<Coverage> {
+pub fn of_topics(
+    options: &RunOptions,
+    needs: &Needs,
+    operations: &[Operation],
+    troubles: &Troubles,
+) -> Vec<Coverage> {
     let sends_to = |topic: &str| {
         let is_there = |operation: &&Operation| {
             operation.outcome == Outcome::Ok
@@ -136,7 +149,7 @@ pub fn of_topics(options: &RunOptions, needs: &Needs, operations: &[Operation]) 
     };
     let coverage = needs.topics.iter().map(|topic| Coverage {
         what: format!("sends to {}", topic.name),
-        wanted: options.lasting.as_secs() * SENDS_PER_SECOND_MIN,
+        wanted: seconds(options, operations, troubles) * SENDS_PER_SECOND_MIN,
         seen: sends_to(&topic.name),
     });
     coverage.collect()
@@ -179,8 +192,6 @@ pub fn of_recovery(operations: &[Operation], troubles: &Troubles) -> Option<Cove
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use checkers::history::{Call, Fault, Outcome};
 
     use super::*;
@@ -234,6 +245,19 @@ mod tests {
         assert!(met(&killed(FaultStatus::Installed)));
         assert!(!met(&killed(FaultStatus::Skipped { why: "no".into() })), "a skipped fault was accepted");
         assert!(!met(&Troubles::default()), "a fault that never happened was accepted");
+    }
+
+    #[test]
+    fn a_late_fault_raises_the_minimum_of_operations_and_sends() {
+        let (operations, needs) = ([operation(0)], Workload::Queue.needs());
+        let wanted = |troubles: &Troubles| {
+            let sends = of_topics(&options(), &needs, &operations, troubles)[0].wanted;
+            (of(&options(), &operations, troubles)[0].wanted, sends)
+        };
+        let mut troubles = killed(FaultStatus::Installed);
+        assert_eq!(wanted(&troubles), (OPERATIONS_PER_SECOND_MIN, SENDS_PER_SECOND_MIN));
+        troubles.faults[0].1.from_ns = 60_000_000_000;
+        assert_eq!(wanted(&troubles), (60 * OPERATIONS_PER_SECOND_MIN, 60 * SENDS_PER_SECOND_MIN));
     }
 
     #[test]

@@ -176,7 +176,7 @@ async fn on_cluster(
     let mut coverage = coverage::of(options, &outcome.operations, &outcome.troubles);
     coverage.extend(work_queue_coverage::of(&options.work, &outcome.operations));
     coverage.extend(coverage::of_states(options, &outcome.reads));
-    coverage.extend(coverage::of_topics(options, &outcome.needs, &outcome.operations));
+    coverage.extend(coverage::of_topics(options, &outcome.needs, &outcome.operations, &outcome.troubles));
     coverage.extend(coverage::of_deliveries(&outcome.needs, &outcome.operations, loaded_ns));
     coverage.extend(coverage::of_recovery(&outcome.operations, &outcome.troubles));
     outcome
