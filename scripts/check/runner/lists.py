@@ -32,8 +32,8 @@ def isolated(name: str, command: str, minutes: float, *needs: str, after: tuple[
     return Step(name, Lane.ISOLATED, command, minutes, needs=("build", *needs), after=("test", *after))
 
 
-def online(name: str, command: str, minutes: float, *paths: str) -> Step:
-    return Step(name, Lane.ONLINE, command, minutes, needs=("build",), paths=paths)
+def online(name: str, command: str, minutes: float, *paths: str, after: tuple[str, ...] = ()) -> Step:
+    return Step(name, Lane.ONLINE, command, minutes, needs=("build",), after=after, paths=paths)
 
 
 EVERY_COMMIT = [
@@ -68,7 +68,8 @@ EVERY_COMMIT = [
     isolated("clients4", script("interop/rocketmq4.py", "--quick"), 1, "clients4-tools"),
 ]
 
-BEFORE_RELEASE = [
+# Most of these measure, or have official clients with time limits. So no other cluster may run beside them.
+ONE_AT_A_TIME = [
     online("cost", script("scripts/measure/cost.py", "--check"), 3, "scripts/measure/cost.py", "scripts/measure/idle_polls.py",
            "store/record/", "store/src/commit_log/", "store/src/tables/", "raft/machine/src/deliveries/",
            "raft/machine/src/messages/queues.rs", "raft/machine/src/messages/view.rs", "raft/replication/src/group/wakers.rs",
@@ -101,9 +102,13 @@ BEFORE_RELEASE = [
     online("clients-long", script("interop/run.py"), 15),
     online("clients4-long", script("interop/rocketmq4.py"), 15),
     online("machines-long", script("interop/machines/measure.py"), 15),
+]
+
+BEFORE_RELEASE = [
+    *ONE_AT_A_TIME,
     # It runs beside the next three steps, which have no official clients.
     Step("oracle-long", Lane.ISOLATED, script("jepsen/oracle/run.py", "--minutes 10 --seeds 1"), 11, needs=("build",),
-         after=("test", "machines-long"), paths=("jepsen/oracle/",)),
+         after=("test", *(step.name for step in ONE_AT_A_TIME)), paths=("jepsen/oracle/",)),
     online("zone-faults", f"{JEPSEN} run --nodes 5 --nemesis kill-zone --seconds 20 --seed 1 --binary {BROKER} {RESULTS}", 1,
            "raft/placement/"),
     # No node has a table file in the first seconds, so this run holds only if it continues until its fault has happened.
@@ -111,9 +116,10 @@ BEFORE_RELEASE = [
            "jepsen/src/nemesis/"),
     online("planted-long", f'{JEPSEN} planted --jobs 2 --binary "$PROGRAMS/ledgermq-planted" {RESULTS}', 20),
     # The suite continues from its own directory, which must belong to this commit. Its own time limit would leave runs out.
-    # Its three clusters fill two cores, so no step with official clients may run beside it.
+    # Its three clusters fill two cores, so no other cluster may run beside it.
     online("clusters-long",
-           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 3 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 75),
+           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 3 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 75,
+           after=("oracle-long",)),
     # `cargo fuzz` sets this flag, and the entry points of the protocols exist only with it.
     compute("fuzz-targets", "RUSTFLAGS='--cfg fuzzing' cargo check --locked --keep-going --manifest-path api/fuzz/Cargo.toml", 8,
             ("api/fuzz/", "raft/machine/tests/")),
