@@ -246,6 +246,35 @@ fn r3_power_failure_with_many_steps_in_flight_leaves_the_first_ones() {
 }
 
 #[test]
+fn r12_a_synced_note_of_a_commit_survives_a_power_failure_at_every_call() {
+    const ENTRIES: u64 = 4;
+    let mut highest = None;
+    for n in 1..400 {
+        let disk = SimulatedDisk::new(n);
+        let log = open(&disk).unwrap();
+        disk.power_off_at(1 + n % 30);
+        let note = |index: &u64| {
+            let (appended, _) = log.blocking_completion();
+            let (synced, wait) = log.blocking_completion();
+            let _ = log.append(vec![frame(*index, 1, 100)], appended);
+            log.save_committed(EntryId { term: 1, leader: 1, index: *index });
+            log.sync_committed(synced);
+            wait().is_ok()
+        };
+        let noted = (0..ENTRIES).take_while(note).last();
+        // A log that is closed with power would write the note, too.
+        disk.power_off();
+        drop(log);
+        disk.restart();
+        let log = open(&disk).unwrap_or_else(|error| panic!("seed {n}: {error}"));
+        let found = log.committed().map(|entry| entry.index);
+        assert!(found >= noted, "seed {n}: noted {noted:?}, found {found:?}");
+        highest = highest.max(noted);
+    }
+    assert_eq!(highest, Some(ENTRIES - 1));
+}
+
+#[test]
 fn power_failure_during_recovery() {
     for n in 1..200 {
         let (plan, models) = workload(n, 40);

@@ -5,6 +5,7 @@ mod backup;
 mod clock;
 mod confirmed;
 mod corruptions;
+mod crashed_catalog;
 mod crowd;
 mod damage;
 mod disk;

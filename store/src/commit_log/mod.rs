@@ -352,6 +352,11 @@ impl CommitLog {
         }
     }
 
+    /// Makes the note of [`CommitLog::save_committed`] durable, after all earlier appends. It costs two syncs.
+    pub fn sync_committed(&self, done: Completion) {
+        self.enqueue(Task::SyncCommitted, done, |_| {});
+    }
+
     /// The last entry known to be committed. It is never after the log's end.
     pub fn committed(&self) -> Option<EntryId> {
         self.inner.shared.lock().committed

@@ -54,6 +54,7 @@ pub(crate) enum Task {
     Purge { entry: EntryId },
     Reset { keep: Option<Truncation>, entry: EntryId, next_position: LogPosition },
     Collect,
+    SyncCommitted,
 }
 
 pub(crate) struct Op {

@@ -233,6 +233,11 @@ impl Writer {
             }
             Task::Reset { keep, entry, next_position } => self.reset(keep, entry, next_position)?,
             Task::Collect => self.collect()?,
+            Task::SyncCommitted => {
+                // One slot must be durable while the other one is written: a power failure could tear both.
+                failed(self.active.file.sync_data(), "sync", self.active.name())?;
+                self.write_last_watermark()?;
+            }
         }
         self.complete();
         Ok(())
@@ -458,7 +463,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the last watermark and the last committed entry durable, before the log is closed.
+    /// Makes the last watermark and the last committed entry durable.
     fn write_last_watermark(&mut self) -> Result<(), WriteError> {
         let committed = self.shared.lock().committed;
         self.write_watermark(committed)?;

@@ -18,7 +18,7 @@ use store::position::LogPosition;
 use store::snapshot::{Snapshot as Stored, SnapshotDirs};
 use tokio::sync::watch;
 
-use crate::group::consensus::log_store::LogStore;
+use crate::group::consensus::log_store::{LogStore, completion, flushed};
 use crate::group::consensus::membership;
 use crate::group::consensus::types::{
     Answer, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, log_id_of_applied,
@@ -37,6 +37,8 @@ pub(crate) struct Applier {
     counters: Arc<Counters>,
     catalog: Option<watch::Sender<Arc<machine::catalog::Catalog>>>,
     installer: SnapshotInstaller,
+    /// The last index that the log has durably noted as committed. Only `meta` keeps it up to date.
+    noted: Option<u64>,
 }
 
 /// Installs snapshots: replaces the tables of a replica.
@@ -63,7 +65,8 @@ impl Applier {
         catalog: Option<watch::Sender<Arc<machine::catalog::Catalog>>>,
         installer: SnapshotInstaller,
     ) -> Applier {
-        Applier { replica, durable, wakers, counters, catalog, installer }
+        let noted = installer.log.as_ref().and_then(CommitLog::committed).map(|entry| entry.index);
+        Applier { replica, durable, wakers, counters, catalog, installer, noted }
     }
 
     /// Rule R1: waits until an entry is durable on this node. openraft lets a leader commit and apply an entry before
@@ -77,6 +80,23 @@ impl Applier {
             .await
             .map(|_| ())
             .map_err(|_| io::Error::other("the log's writer has stopped"))
+    }
+
+    /// Rule R12: waits until a start would apply this frame of `meta` again. A node serves from its catalog before it has a
+    /// leader. Without the note it would forget its last changes in a crash, such as a new consumer group or a revocation.
+    async fn until_noted(&mut self, frame: &Frame) -> io::Result<()> {
+        let (Some(log), Some(_)) = (&self.installer.log, &self.catalog) else { return Ok(()) };
+        if frame.kind != FrameKind::Commands || self.noted >= Some(frame.index) {
+            return Ok(());
+        }
+        log.save_committed(EntryId { term: frame.term, leader: frame.leader, index: frame.index });
+        // One note covers all entries that are committed by now.
+        let committed = log.committed().map(|entry| entry.index);
+        let (done, receiver) = completion();
+        log.sync_committed(done);
+        flushed(receiver).await?;
+        self.noted = committed;
+        Ok(())
     }
 
     fn apply_frame(&self, frame: &Frame) -> io::Result<Answer> {
@@ -165,6 +185,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
             let traced = responder.is_some() && self.counters.traced_frames.load(Ordering::Relaxed) > 0;
             let committed = traced.then(Instant::now);
             self.until_durable(frame.index).await?;
+            self.until_noted(&frame).await?;
             let mut answer = self.apply_frame(&frame)?;
             self.counters.applied_index.store(frame.index, Ordering::Release);
             if let Some(position) = frame.position() {
