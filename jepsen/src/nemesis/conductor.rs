@@ -105,7 +105,7 @@ impl Conductor {
     }
 
     /// Plays nemeses until `until`: one after the other, each at least once. With `overlap` all run at the same time, each on
-    /// its own. They continue for a limited time while one of them still owes a fault. Heals everything at the end.
+    /// its own. If a fault has not happened by then, the nemeses continue for a limited time. Heals everything at the end.
     pub async fn play(self: &Rc<Self>, nemeses: &[Nemesis], overlap: bool, until: Instant) {
         tokio::time::sleep(NEMESIS_START).await;
         let tracks: Vec<Vec<Nemesis>> = match overlap {
@@ -134,13 +134,14 @@ impl Conductor {
     }
 
     /// Whether a nemesis has not installed all its faults yet. A fault is skipped if it finds no leader, no running node or no
-    /// file, and a later try usually succeeds. The operator makes up for its own actions.
+    /// file, and a later try usually succeeds. The operator does its required actions itself, also after the end.
     fn owes(&self, nemesis: Nemesis) -> bool {
         let installed = self.troubles.borrow().installed_kinds(nemesis, self.brokers.size());
         nemesis != Nemesis::Operator && installed.iter().any(|(_, seen)| *seen == 0)
     }
 
-    /// Whether no more faults begin. All nemeses end together, so that a late fault still meets those that it overlaps.
+    /// Whether the time for new faults is over. The answer is the same for all nemeses: with `overlap`, a late fault must still
+    /// happen while the other nemeses run.
     fn is_over(&self, until: Instant) -> bool {
         let now = Instant::now();
         let is_owed = || self.nemeses.iter().any(|nemesis| self.owes(*nemesis));
@@ -151,7 +152,7 @@ impl Conductor {
         let mut choices = StdRng::seed_from_u64(self.arena.seed ^ (0x6e65_6d65 + number));
         let mut played = 0;
         while !self.is_over(until) {
-            // Each once in the given order, then at random. After the planned end, those that owe a fault come first.
+            // Each once in the given order, then at random. After the planned end, a nemesis with a missing fault is first.
             let owing = || nemeses.iter().find(|nemesis| Instant::now() >= until && self.owes(**nemesis));
             let next = match nemeses.get(played).or_else(owing) {
                 Some(next) => *next,
