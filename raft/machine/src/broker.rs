@@ -229,12 +229,14 @@ impl<T: TableStore> Machine<T> {
             Command::Recall { due_ms, number, id } => {
                 self.recall(due_ms, self.after_damage.stored_number(number), id)
             }
-            Command::EndTransaction { number, id, resolution, repeats_delayed } => Ok(self.end_transaction(
-                self.after_damage.stored_number(number),
-                id,
-                resolution,
-                repeats_delayed,
-            )),
+            Command::EndTransaction { number, id, resolution, repeats_delayed, key_times } => Ok(self
+                .end_transaction(
+                    self.after_damage.stored_number(number),
+                    id,
+                    resolution,
+                    repeats_delayed,
+                    key_times,
+                )),
             Command::NoteChecks { numbers, again_after_ms, counted } => {
                 Ok(self.note_checks(&numbers, again_after_ms, counted))
             }

@@ -473,7 +473,7 @@ impl Catalog {
         self.placements.get(&group).is_none_or(|placement| placement.contains(&node))
     }
 
-    /// The topic with this id. A linear search: only for texts, not for every message.
+    /// The topic with this id. A linear search: not for every message, unless its request has no name of a topic.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Topic> {
         self.topics.values().find(|topic| topic.id == id)
     }

@@ -103,7 +103,8 @@ impl FeatureLevel {
     pub const MIRROR_HISTORIES: FeatureLevel = FeatureLevel(12);
     /// A send is a repeat only if its content equals the first one's ([`crate::request::PublishOptions::content`]).
     pub const EXACT_REPEATS: FeatureLevel = FeatureLevel(12);
-    /// The commit of a transaction can repeat a delayed message, as a send can ([`crate::command::encode_end_transaction_at`]).
+    /// The commit of a transaction is compared as a send is: also with delayed messages, and with the present times of its topic
+    /// ([`crate::command::encode_end_transaction_at`]).
     pub const COMMITS_AS_SENDS: FeatureLevel = FeatureLevel(12);
     /// `meta` stores the ends of the console's sessions ([`crate::access::sessions`]).
     pub const ENDED_SESSIONS: FeatureLevel = FeatureLevel(12);

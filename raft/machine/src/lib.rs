@@ -22,6 +22,7 @@ mod deliveries;
 pub mod features;
 pub mod filter;
 pub mod hash;
+mod key_times;
 mod leftovers;
 pub mod limits;
 mod lite;

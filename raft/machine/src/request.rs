@@ -10,6 +10,7 @@ pub use store::tables::waiting::business_key::BusinessKey;
 
 use crate::catalog::{StartFrom, TopicType};
 pub use crate::deliveries::batch_size::{BatchSize, LargeBatch};
+pub use crate::key_times::KeyTimes;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 pub use crate::queue_state::{Gone, QueueState};
 pub use crate::request_error::{Rejection, RequestError};

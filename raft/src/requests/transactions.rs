@@ -8,10 +8,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use machine::catalog::Topic;
 use machine::names::{NodeId, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::query::{MessagePlace, Query, TransactionPlace};
-use machine::request::{Published, Resolution, Transaction};
+use machine::request::{KeyTimes, Published, Resolution, Transaction};
 use machine::{End, HalfRow, Machine, command};
 use proto::peer;
 use store::record::MessageRecord;
@@ -225,7 +226,8 @@ pub struct HalfMessage {
 }
 
 impl<'a> Messages<'a> {
-    /// Ends a transaction. A repeated call gets the same result. `Some` is the location of the committed message.
+    /// Ends a transaction. A repeated call gets the same result. `Some` is the location of the committed message. A commit
+    /// needs its `topic`: without it, a business key is compared with the times from the start of the transaction.
     ///
     /// # Errors
     /// [`machine::request::Rejection::TransactionOver`] if the transaction ended in another way, or never existed.
@@ -234,11 +236,13 @@ impl<'a> Messages<'a> {
         self,
         transaction: Transaction,
         resolution: Resolution,
+        topic: Option<&Topic>,
         deadline: Instant,
     ) -> Reply<'a, Option<Published>> {
+        let key_times = topic.map(|topic| KeyTimes::of(topic, clock::now_ms()));
         Box::pin(async move {
             let level = self.router.catalog.latest().feature_level;
-            let command = command::encode_end_transaction_at(&transaction, resolution, level);
+            let command = command::encode_end_transaction_at(&transaction, resolution, key_times, level);
             match self.router.submit(transaction.group, command, deadline).await? {
                 Outcome::Published(published) => Ok(Some(published)),
                 Outcome::Done => Ok(None),

@@ -85,15 +85,20 @@ impl Waiting {
             .collect();
         assert_eq!(ids, [format!("m{COMMITTED}"), format!("m{DROPPED}")]);
         for _ in 0..2 {
-            let end =
-                node.messages().end_transaction(self.committed, Resolution::Commit, test_deadline()).await;
+            let end = node
+                .messages()
+                .end_transaction(self.committed, Resolution::Commit, None, test_deadline())
+                .await;
             assert!(matches!(end, Ok(Some(Published { place: MessageLocation::Queued(_), .. }))), "{end:?}");
-            let end =
-                node.messages().end_transaction(self.dropped, Resolution::Rollback, test_deadline()).await;
+            let end = node
+                .messages()
+                .end_transaction(self.dropped, Resolution::Rollback, None, test_deadline())
+                .await;
             assert_eq!(end.expect("rolled back"), None);
             node.messages().recall(self.due_late, test_deadline()).await.expect("it waits, or was recalled");
         }
-        let other = node.messages().end_transaction(self.dropped, Resolution::Commit, test_deadline()).await;
+        let other =
+            node.messages().end_transaction(self.dropped, Resolution::Commit, None, test_deadline()).await;
         assert!(matches!(other, Err(RequestError::Rejected(_))), "{other:?}");
         node.messages()
             .change_lease(self.leased.receipt, 0, test_deadline())

@@ -17,13 +17,68 @@ fn keyed(mut message: Message) -> Message {
     message
 }
 
-#[tokio::test]
-async fn a_commit_repeats_a_delayed_message() {
+/// A short time to live or retention.
+const LIFE_MS: u64 = 5_000;
+const LONG_MS: u64 = 3_600_000;
+
+async fn with_topic(settings: TopicSettings) -> Server {
     let server = Server::start().await;
-    let settings = TopicSettings { dedup_property: Some("KEYS".into()), ..TopicSettings::default() };
+    let settings = TopicSettings { dedup_property: Some("KEYS".into()), ..settings };
     let topic =
         NewTopic { name: "demo".into(), kind: TopicType::Mixed, queues: 1, if_not_exists: false, settings };
     server.node.topics().create(topic, test_deadline()).await.expect("the topic is created");
+    server
+}
+
+fn time_to_live(ms: u64) -> TopicSettings {
+    TopicSettings { ttl_ms: Some(ms), ..TopicSettings::default() }
+}
+
+async fn change(server: &Server, settings: TopicSettings) {
+    server
+        .node
+        .topics()
+        .update("demo", None, None, settings, test_deadline())
+        .await
+        .expect("the topic is changed");
+}
+
+/// Whether a commit stores its message, if an earlier message with its key is older than `LIFE_MS`. `meanwhile` runs while the
+/// transaction is open, before that message is sent.
+async fn is_stored(server: &Server, meanwhile: impl Future<Output = ()>) -> bool {
+    let client = server.client("c1").await;
+    let open = sent(&client, keyed(half("repeat"))).await;
+    meanwhile.await;
+    assert_eq!(client.send(keyed(message("demo", "first"))).await, 0);
+    // Only the clock makes a message old.
+    tokio::time::sleep(Duration::from_millis(LIFE_MS + 1_000)).await;
+    assert_eq!(end(&client, &open, Commit).await, Code::Ok);
+    client.send(message("demo", "other")).await == 2
+}
+
+#[tokio::test]
+async fn a_commit_is_no_repeat_of_a_message_that_has_expired_under_a_new_time_to_live() {
+    let server = with_topic(TopicSettings::default()).await;
+    assert!(is_stored(&server, change(&server, time_to_live(LIFE_MS))).await);
+}
+
+#[tokio::test]
+async fn a_commit_repeats_a_message_that_lives_under_a_new_retention() {
+    let retention = |ms| TopicSettings { retention_ms: Some(ms), ..TopicSettings::default() };
+    let server = with_topic(retention(LIFE_MS)).await;
+    assert!(!is_stored(&server, change(&server, retention(LONG_MS))).await);
+}
+
+#[tokio::test]
+async fn a_commit_repeats_a_message_that_was_sent_after_the_time_to_live_was_raised() {
+    let server = with_topic(time_to_live(LIFE_MS)).await;
+    change(&server, time_to_live(LONG_MS)).await;
+    assert!(!is_stored(&server, async {}).await);
+}
+
+#[tokio::test]
+async fn a_commit_repeats_a_delayed_message() {
+    let server = with_topic(TopicSettings::default()).await;
     let client = server.client("c1").await;
     let open = sent(&client, keyed(half("repeat"))).await;
     client.send(keyed(delayed("demo", "first", now() + Duration::from_secs(3_600)))).await;

@@ -84,7 +84,7 @@ use store::tables::waiting::timer::TimerKey;
 use crate::catalog::StartFrom;
 use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, TopicId};
 use crate::query::CursorPlace;
-use crate::request::{Receive, Resolution};
+use crate::request::{KeyTimes, Receive, Resolution};
 
 /// Length of the header before a command's payload: its length and kind.
 pub(crate) const COMMAND_HEADER_BYTES: usize = 5;
@@ -200,6 +200,8 @@ pub enum Command {
         resolution: Resolution,
         /// Whether a commit can repeat a delayed message. Needs [`crate::features::FeatureLevel::COMMITS_AS_SENDS`].
         repeats_delayed: bool,
+        /// For a commit: they replace the times of the half message's business key. They need the same feature level.
+        key_times: Option<KeyTimes>,
     },
     /// Records that a transaction check of half messages was tried.
     NoteChecks {

@@ -6,7 +6,7 @@ use store::coding::{Reader, put_varint};
 use super::encode::{begin, finish};
 use super::{Command, Kind};
 use crate::features::FeatureLevel;
-use crate::request::{BusinessKey, CompactedKey, PublishOptions, Resolution, Timer, Transaction};
+use crate::request::{BusinessKey, CompactedKey, KeyTimes, PublishOptions, Resolution, Timer, Transaction};
 
 const HAS_DUE: u8 = 1;
 const HAS_CHECK: u8 = 2;
@@ -149,24 +149,31 @@ pub fn encode_recall(timer: &Timer) -> Bytes {
 
 /// The command that ends a transaction at any feature level.
 pub fn encode_end_transaction(transaction: &Transaction, resolution: Resolution) -> Bytes {
-    encode_end_transaction_at(transaction, resolution, FeatureLevel::FIRST)
+    encode_end_transaction_at(transaction, resolution, None, FeatureLevel::FIRST)
 }
 
-/// The command that ends a transaction in a cluster with this feature level.
+/// The command that ends a transaction in a cluster with this feature level. A commit without `key_times` is compared with the times
+/// that its topic had at the send.
 pub fn encode_end_transaction_at(
     transaction: &Transaction,
     resolution: Resolution,
+    key_times: Option<KeyTimes>,
     level: FeatureLevel,
 ) -> Bytes {
     let mut out = begin(Kind::EndTransaction, 28);
     put_varint(&mut out, transaction.number);
     out.extend_from_slice(&transaction.id.to_le_bytes());
-    out.push(match resolution {
+    let how = match resolution {
         Resolution::Commit if level >= FeatureLevel::COMMITS_AS_SENDS => COMMIT_AS_SEND,
         Resolution::Commit => COMMIT,
         Resolution::Rollback => ROLLBACK,
         Resolution::GiveUp => GIVE_UP,
-    });
+    };
+    out.push(how);
+    if let Some(KeyTimes { window_ms, life_ms }) = key_times.filter(|_| how == COMMIT_AS_SEND) {
+        put_varint(&mut out, window_ms);
+        put_varint(&mut out, life_ms);
+    }
     finish(out)
 }
 
@@ -200,7 +207,12 @@ pub(super) fn payload(kind: Kind, reader: &mut Reader<'_>) -> Option<Command> {
                 GIVE_UP => Resolution::GiveUp,
                 _ => return None,
             };
-            Command::EndTransaction { number, id, resolution, repeats_delayed: how == COMMIT_AS_SEND }
+            let repeats_delayed = how == COMMIT_AS_SEND;
+            let key_times = match repeats_delayed && !reader.is_empty() {
+                true => Some(KeyTimes { window_ms: reader.varint()?, life_ms: reader.varint()? }),
+                false => None,
+            };
+            Command::EndTransaction { number, id, resolution, repeats_delayed, key_times }
         }
         Kind::NoteChecks => {
             let again_after_ms = reader.varint()?;
@@ -221,9 +233,12 @@ mod tests {
     #[test]
     fn the_bytes_of_a_commit_are_part_of_the_format() {
         let transaction = Transaction { group: RaftGroupId(1), topic: TopicId(2), number: 3, id: 5 };
-        for (level, how) in [(11, 1), (12, 4)] {
-            let bytes = encode_end_transaction_at(&transaction, Resolution::Commit, FeatureLevel(level));
-            assert_eq!(bytes[..], [&[19, 0, 0, 0, 15, 3, 5][..], &[0; 15], &[how]].concat());
+        let times = Some(KeyTimes { window_ms: 7, life_ms: 6 });
+        for (level, times, end) in [(11, times, &[1][..]), (12, None, &[4]), (12, times, &[4, 7, 6])] {
+            let bytes =
+                encode_end_transaction_at(&transaction, Resolution::Commit, times, FeatureLevel(level));
+            let length = 18 + end.len() as u8;
+            assert_eq!(bytes[..], [&[length, 0, 0, 0, 15, 3, 5][..], &[0; 15], end].concat());
         }
     }
 }

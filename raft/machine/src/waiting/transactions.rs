@@ -18,7 +18,7 @@ use crate::limits::HALVES_MAX;
 use crate::messages::pinned::PinnedRecords;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::outcome::Outcome;
-use crate::request::{BusinessKey, MessageLocation, Published, Rejection, Resolution};
+use crate::request::{BusinessKey, KeyTimes, MessageLocation, Published, Rejection, Resolution};
 use crate::{Discard, Machine, MachineFailure, TransactionEnded};
 
 /// The stored offset of a commit that has repeated a delayed message. No queue has it.
@@ -128,6 +128,7 @@ impl<T: TableStore> Machine<T> {
         id: u128,
         resolution: Resolution,
         repeats_delayed: bool,
+        key_times: Option<KeyTimes>,
     ) -> Outcome {
         if let Some(ResolvedRow { end, .. }) =
             self.resolved.get(number).filter(|ended| ended.id == id).copied()
@@ -154,7 +155,7 @@ impl<T: TableStore> Machine<T> {
         }
         let (end, outcome) = match resolution {
             Resolution::Commit => {
-                let (queue, offset, duplicate) = self.commit(&row, repeats_delayed);
+                let (queue, offset, duplicate) = self.commit(&row, repeats_delayed, key_times);
                 let published = Published { queue, place: place_at(offset), duplicate };
                 (End::Committed { queue: queue.numbers(), offset }, Outcome::Published(published))
             }
@@ -170,15 +171,21 @@ impl<T: TableStore> Machine<T> {
 
     /// Puts a half message into its queue, unless it repeats another message. Returns the queue, the offset, and whether it was a
     /// repeat.
-    fn commit(&mut self, row: &HalfRow, repeats_delayed: bool) -> (QueueKey, u64, bool) {
+    fn commit(
+        &mut self,
+        row: &HalfRow,
+        repeats_delayed: bool,
+        key_times: Option<KeyTimes>,
+    ) -> (QueueKey, u64, bool) {
         let queue = queue_of(&row.message);
-        if let Some(first) = row.business_key.and_then(|key| self.holder_of(queue.topic, key))
+        let key = row.business_key.map(|key| key_times.map_or(key, |times| times.key(key.hash)));
+        if let Some(first) = key.and_then(|key| self.holder_of(queue.topic, key))
             && (repeats_delayed || first.offset().is_some())
         {
             return (first.queue, first.offset().map_or(NO_OFFSET, |offset| offset.0), true);
         }
         let offset = self.append_pinned(queue, row.message.entry);
-        if let Some(key) = row.business_key {
+        if let Some(key) = key {
             self.take_key(key, queue, MessageLocation::Queued(QueueOffset(offset)));
         }
         (queue, offset, false)

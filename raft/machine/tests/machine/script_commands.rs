@@ -18,8 +18,8 @@ use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
 use machine::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::request::{
-    BusinessKey, CompactedKey, Filter, Publish, PublishOptions, Receipt, Receive, Resolution, Timer,
-    TopicRules, Transaction,
+    BusinessKey, CompactedKey, Filter, KeyTimes, Publish, PublishOptions, Receipt, Receive, Resolution,
+    Timer, TopicRules, Transaction,
 };
 
 use crate::rig::{EPOCH_MS, Words, time_ms};
@@ -94,7 +94,11 @@ pub fn command(line: &str) -> Bytes {
         }
         "commit" => {
             let level = FeatureLevel(words.number("level", FeatureLevel::NEWEST.0.into()) as u32);
-            encode_end_transaction_at(&transaction(&words), Resolution::Commit, level)
+            let key_times = words.text("within").map(|_| KeyTimes {
+                window_ms: words.time_ms("within", 0),
+                life_ms: words.time_ms("life", 0),
+            });
+            encode_end_transaction_at(&transaction(&words), Resolution::Commit, key_times, level)
         }
         "rollback" => encode_end_transaction(&transaction(&words), Resolution::Rollback),
         "give-up" => encode_end_transaction(&transaction(&words), Resolution::GiveUp),

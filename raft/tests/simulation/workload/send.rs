@@ -139,7 +139,7 @@ async fn end(clients: Rc<Clients>, node: Node, id: String, message: Publish, pub
         history.ended.len() - 1
     };
     let resolution = if commit { Resolution::Commit } else { Resolution::Rollback };
-    let ending = match node.messages().end_transaction(transaction, resolution, test_deadline()).await {
+    let ending = match node.messages().end_transaction(transaction, resolution, None, test_deadline()).await {
         Ok(_) => Ending::Done(()),
         Err(error) => failed(error),
     };

@@ -8,7 +8,7 @@ use machine::features::FeatureLevel;
 use machine::hash::{UNINDEXED_KEYS, hash64, hash128};
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::{QueueKey, RaftGroupId};
-use machine::request::{BusinessKey, CompactedKey, Publish, PublishOptions};
+use machine::request::{BusinessKey, CompactedKey, KeyTimes, Publish, PublishOptions};
 use machine::settings::TopicSettings;
 use raft::clock;
 use store::record::{MessageRecord, Origin};
@@ -228,19 +228,13 @@ fn identity(message: &NewMessage, topic: &Topic) -> u128 {
     }
 }
 
-/// A business key with the times for which an earlier message counts. After its time to live or its retention, no consumer may have
-/// got that message. The new message has no say in these times.
+/// A business key with the times for which an earlier message counts.
 fn timed_key(hash: u128, topic: &Topic, level: FeatureLevel, now_ms: u64) -> BusinessKey {
-    let (settings, expired_ms) = (&topic.settings, topic.mapping.expired_ms);
-    let window_ms = settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
-    let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
-    // The age of the newest message that has expired under an earlier time to live.
-    let expired_age_ms = (expired_ms != 0).then(|| now_ms.saturating_sub(expired_ms).max(1));
-    let lives = [settings.ttl_ms, retention_ms, expired_age_ms].into_iter().flatten();
-    match lives.filter(|ms| (1..=window_ms).contains(ms)).min() {
-        Some(life_ms) if level >= FeatureLevel::KEY_LIVES => BusinessKey { hash, window_ms, life_ms },
+    let times = KeyTimes::of(topic, now_ms);
+    match level < FeatureLevel::KEY_LIVES && times.life_ms != 0 {
         // Older nodes count only from the send. A second delivery is better than none.
-        life_ms => BusinessKey::within(hash, life_ms.unwrap_or(window_ms)),
+        true => BusinessKey::within(hash, times.life_ms),
+        false => times.key(hash),
     }
 }
 

@@ -91,12 +91,12 @@ impl Broker {
             admit_ending(self, caller, &transaction, message_id, deadline).await?;
         }
         let catalog = self.node.catalog();
-        let topic = self.options.traces.as_ref().and_then(|_| catalog.topic_by_id(transaction.topic));
+        let topic = catalog.topic_by_id(transaction.topic);
         let call = calls::open(self, caller, &ending(topic.map_or("", |it| &it.name), message_id), None);
-        let end =
-            async { Ok(self.node.messages().end_transaction(transaction, resolution, deadline).await?) };
+        let end = async {
+            Ok(self.node.messages().end_transaction(transaction, resolution, topic, deadline).await?)
+        };
         call.around(end).await.map(drop).inspect_err(|fault| {
-            let topic = catalog.topic_by_id(transaction.topic);
             self.note_refused_read(topic.map_or("", |it| &it.name), "", fault);
         })
     }

@@ -51,7 +51,9 @@ impl Producer<'_> {
                     }
                 }
             }
-            Ok(broker.node.messages().end_transaction(transaction, resolution, deadline).await.map(drop)?)
+            let ended =
+                broker.node.messages().end_transaction(transaction, resolution, Some(&topic), deadline);
+            Ok(ended.await.map(drop)?)
         };
         calls::open(broker, caller, &ending(&self.topic, message_id), trace.zip(Some(message_id)))
             .around(end)

@@ -1,0 +1,36 @@
+//! For how long a message holds its business key.
+
+use store::tables::waiting::business_key::BusinessKey;
+
+use crate::catalog::Topic;
+use crate::limits::DEDUP_WINDOW_MS;
+
+/// The times for which an earlier message with the same business key counts. They must be those of the moment at which the keys are
+/// compared: a send, or the commit of a transaction. Older times would drop a message as the repeat of one that has expired since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyTimes {
+    /// See [`BusinessKey::window_ms`].
+    pub window_ms: u64,
+    /// See [`BusinessKey::life_ms`].
+    pub life_ms: u64,
+}
+
+impl KeyTimes {
+    /// The times of a topic at `now_ms`. An earlier message that has reached the time to live or the retention may be gone unread, so
+    /// it does not count. The new message has no say in these times.
+    pub fn of(topic: &Topic, now_ms: u64) -> KeyTimes {
+        let (settings, expired_ms) = (&topic.settings, topic.mapping.expired_ms);
+        let window_ms = settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
+        let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
+        // The age of the newest message that has expired under an earlier time to live.
+        let expired_age_ms = (expired_ms != 0).then(|| now_ms.saturating_sub(expired_ms).max(1));
+        let lives = [settings.ttl_ms, retention_ms, expired_age_ms].into_iter().flatten();
+        let life_ms = lives.filter(|ms| (1..=window_ms).contains(ms)).min().unwrap_or(0);
+        KeyTimes { window_ms, life_ms }
+    }
+
+    /// The key with this hash and these times.
+    pub fn key(self, hash: u128) -> BusinessKey {
+        BusinessKey { hash, window_ms: self.window_ms, life_ms: self.life_ms }
+    }
+}
