@@ -13,24 +13,30 @@ pub struct KeyTimes {
     pub window_ms: u64,
     /// See [`BusinessKey::life_ms`].
     pub life_ms: u64,
+    /// See [`BusinessKey::expired_ms`]. It is no age, because a command can wait for a leader before it is applied.
+    pub expired_ms: u64,
 }
 
 impl KeyTimes {
-    /// The times of a topic at `now_ms`. An earlier message that has reached the time to live or the retention may be gone unread, so
-    /// it does not count. The new message has no say in these times.
-    pub fn of(topic: &Topic, now_ms: u64) -> KeyTimes {
-        let (settings, expired_ms) = (&topic.settings, topic.mapping.expired_ms);
+    /// The times of a topic. An earlier message that has reached the time to live or the retention may be gone unread, so it does not
+    /// count. The new message has no say in these times.
+    pub fn of(topic: &Topic) -> KeyTimes {
+        let settings = &topic.settings;
         let window_ms = settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
         let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
-        // The age of the newest message that has expired under an earlier time to live.
-        let expired_age_ms = (expired_ms != 0).then(|| now_ms.saturating_sub(expired_ms).max(1));
-        let lives = [settings.ttl_ms, retention_ms, expired_age_ms].into_iter().flatten();
+        let lives = [settings.ttl_ms, retention_ms].into_iter().flatten();
         let life_ms = lives.filter(|ms| (1..=window_ms).contains(ms)).min().unwrap_or(0);
-        KeyTimes { window_ms, life_ms }
+        KeyTimes { window_ms, life_ms, expired_ms: topic.mapping.expired_ms }
     }
 
     /// The key with this hash and these times.
     pub fn key(self, hash: u128) -> BusinessKey {
-        BusinessKey { hash, window_ms: self.window_ms, life_ms: self.life_ms }
+        BusinessKey { hash, window_ms: self.window_ms, life_ms: self.life_ms, expired_ms: self.expired_ms }
+    }
+
+    /// The key of a half message at its commit. Its window never grows: the topic may have another property by now, or none, and then
+    /// the longer window was never meant for this key.
+    pub(crate) fn at_commit(self, begun: BusinessKey) -> BusinessKey {
+        BusinessKey { window_ms: self.window_ms.min(begun.window_ms), ..self.key(begun.hash) }
     }
 }

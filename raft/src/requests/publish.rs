@@ -300,7 +300,7 @@ impl<'a> Messages<'a> {
         by_group.retain(|_, places| !places.is_empty());
         let sent: &[Publish] = messages;
         let asked = by_group.into_iter().map(|(group, places)| async move {
-            let ids = places.iter().flat_map(|at| sent[*at].living_lookup_keys());
+            let ids = places.iter().flat_map(|at| sent[*at].living_lookup_keys(clock::now_ms()));
             let known = self
                 .find_known(
                     (group, Source::Leader),

@@ -239,7 +239,7 @@ impl<'a> Messages<'a> {
         topic: Option<&Topic>,
         deadline: Instant,
     ) -> Reply<'a, Option<Published>> {
-        let key_times = topic.map(|topic| KeyTimes::of(topic, clock::now_ms()));
+        let key_times = topic.map(KeyTimes::of);
         Box::pin(async move {
             let level = self.router.catalog.latest().feature_level;
             let command = command::encode_end_transaction_at(&transaction, resolution, key_times, level);

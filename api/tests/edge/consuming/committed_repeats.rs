@@ -77,6 +77,20 @@ async fn a_commit_repeats_a_message_that_was_sent_after_the_time_to_live_was_rai
 }
 
 #[tokio::test]
+async fn a_commit_is_no_repeat_of_an_expired_message_after_the_property_was_removed() {
+    let server = with_topic(time_to_live(LIFE_MS)).await;
+    let client = server.client("c1").await;
+    assert_eq!(client.send(keyed(message("demo", "first"))).await, 0);
+    // Only the clock makes a message old.
+    tokio::time::sleep(Duration::from_millis(LIFE_MS + 1_000)).await;
+    let open = sent(&client, keyed(half("repeat"))).await;
+    change(&server, TopicSettings { dedup_property: Some(String::new()), ..TopicSettings::default() }).await;
+    change(&server, time_to_live(LONG_MS)).await;
+    assert_eq!(end(&client, &open, Commit).await, Code::Ok);
+    assert_eq!(client.send(message("demo", "other")).await, 2, "the commit has stored nothing");
+}
+
+#[tokio::test]
 async fn a_commit_repeats_a_delayed_message() {
     let server = with_topic(TopicSettings::default()).await;
     let client = server.client("c1").await;

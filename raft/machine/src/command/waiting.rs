@@ -170,9 +170,12 @@ pub fn encode_end_transaction_at(
         Resolution::GiveUp => GIVE_UP,
     };
     out.push(how);
-    if let Some(KeyTimes { window_ms, life_ms }) = key_times.filter(|_| how == COMMIT_AS_SEND) {
+    if let Some(KeyTimes { window_ms, life_ms, expired_ms }) = key_times.filter(|_| how == COMMIT_AS_SEND) {
         put_varint(&mut out, window_ms);
         put_varint(&mut out, life_ms);
+        if expired_ms != 0 {
+            put_varint(&mut out, expired_ms);
+        }
     }
     finish(out)
 }
@@ -209,7 +212,11 @@ pub(super) fn payload(kind: Kind, reader: &mut Reader<'_>) -> Option<Command> {
             };
             let repeats_delayed = how == COMMIT_AS_SEND;
             let key_times = match repeats_delayed && !reader.is_empty() {
-                true => Some(KeyTimes { window_ms: reader.varint()?, life_ms: reader.varint()? }),
+                true => Some(KeyTimes {
+                    window_ms: reader.varint()?,
+                    life_ms: reader.varint()?,
+                    expired_ms: if reader.is_empty() { 0 } else { reader.varint().filter(|ms| *ms != 0)? },
+                }),
                 false => None,
             };
             Command::EndTransaction { number, id, resolution, repeats_delayed, key_times }
@@ -233,8 +240,13 @@ mod tests {
     #[test]
     fn the_bytes_of_a_commit_are_part_of_the_format() {
         let transaction = Transaction { group: RaftGroupId(1), topic: TopicId(2), number: 3, id: 5 };
-        let times = Some(KeyTimes { window_ms: 7, life_ms: 6 });
-        for (level, times, end) in [(11, times, &[1][..]), (12, None, &[4]), (12, times, &[4, 7, 6])] {
+        let times = |expired_ms| Some(KeyTimes { window_ms: 7, life_ms: 6, expired_ms });
+        for (level, times, end) in [
+            (11, times(5), &[1][..]),
+            (12, None, &[4]),
+            (12, times(0), &[4, 7, 6]),
+            (12, times(5), &[4, 7, 6, 5]),
+        ] {
             let bytes =
                 encode_end_transaction_at(&transaction, Resolution::Commit, times, FeatureLevel(level));
             let length = 18 + end.len() as u8;

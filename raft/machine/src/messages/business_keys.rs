@@ -26,7 +26,7 @@ impl<T: TableStore> Machine<T> {
             // The message still waits, so its life has not begun.
             return Some(taken);
         }
-        let holder = self.known(topic, queued_id, oldest_age_ms(key), 0)?;
+        let holder = self.known(topic, queued_id, oldest_age_ms(key, self.progress.log_time_ms()), 0)?;
         // A deleted message may never have been read. A second delivery is better than none.
         let (first, end) = self.queues.bounds(holder.queue);
         holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
@@ -64,9 +64,11 @@ fn release_id(number: u64) -> u128 {
     hash128(&[*b"\0release", number.to_be_bytes()].concat())
 }
 
-/// The highest age in its queue at which a message has not expired. `None` if only the window applies.
-pub(super) fn oldest_age_ms(key: BusinessKey) -> Option<u64> {
-    key.life_ms.checked_sub(1)
+/// The highest age in its queue at which a message has not expired at `now_ms`. `None` if only the window applies.
+pub(super) fn oldest_age_ms(key: BusinessKey, now_ms: u64) -> Option<u64> {
+    let since_expiry_ms =
+        (key.expired_ms != 0).then(|| now_ms.saturating_sub(key.expired_ms).saturating_sub(1));
+    key.life_ms.checked_sub(1).into_iter().chain(since_expiry_ms).min()
 }
 
 /// `None` for the general window.

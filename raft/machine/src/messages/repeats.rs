@@ -192,10 +192,11 @@ impl Publish {
 
     /// As [`Publish::lookup_keys`], for a caller that drops the message without a command. An expired message must not count, and
     /// the answer has no age, so the life of the business key counts from the send.
-    pub fn living_lookup_keys(&self) -> [(u128, Option<u64>); Publish::LOOKUP_KEYS] {
+    pub fn living_lookup_keys(&self, now_ms: u64) -> [(u128, Option<u64>); Publish::LOOKUP_KEYS] {
         let [by_id, by_variant, (key, window_ms)] = self.lookup_keys();
-        let oldest_age_ms = self.options.business_key.and_then(super::business_keys::oldest_age_ms);
-        [by_id, by_variant, (key, oldest_age_ms.or(window_ms))]
+        let oldest_age_ms =
+            self.options.business_key.and_then(|key| super::business_keys::oldest_age_ms(key, now_ms));
+        [by_id, by_variant, (key, oldest_age_ms.into_iter().chain(window_ms).min())]
     }
 
     /// The message that this one repeats, among the answers to [`Publish::lookup_keys`].

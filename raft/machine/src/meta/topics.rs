@@ -203,10 +203,10 @@ impl<T: TableStore> MetaMachine<T> {
             let old = growths[..beyond].iter().take_while(may_go).count();
             growths.drain(..old);
         }
+        // Also without a deduplication property: the topic can get one again, and an open transaction keeps its key.
         if let Some(before) = self.catalog.topics.get(&topic.name)
             && let Some(ttl_ms @ 1..) = before.settings.ttl_ms
             && topic.settings.ttl_ms != Some(ttl_ms)
-            && topic.settings.dedup_property.is_some()
             && self.catalog.feature_level >= FeatureLevel::KEY_LIVES
         {
             let expired_ms = self.progress.log_time_ms().saturating_sub(ttl_ms);

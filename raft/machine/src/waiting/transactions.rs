@@ -178,7 +178,7 @@ impl<T: TableStore> Machine<T> {
         key_times: Option<KeyTimes>,
     ) -> (QueueKey, u64, bool) {
         let queue = queue_of(&row.message);
-        let key = row.business_key.map(|key| key_times.map_or(key, |times| times.key(key.hash)));
+        let key = row.business_key.map(|key| key_times.map_or(key, |times| times.at_commit(key)));
         if let Some(first) = key.and_then(|key| self.holder_of(queue.topic, key))
             && (repeats_delayed || first.offset().is_some())
         {

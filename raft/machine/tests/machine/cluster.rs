@@ -46,7 +46,8 @@ fn a_topic_notes_the_messages_that_expired_under_an_earlier_time_to_live() {
         let mut meta = Meta::with_groups(&[1]);
         assert_eq!(meta.act(MetaAction::RaiseFeatureLevel(level)), Outcome::Done);
         let with_ttl = |ttl_ms| TopicSettings { ttl_ms: Some(ttl_ms), ..TopicSettings::default() };
-        let settings = TopicSettings { dedup_property: Some("order".into()), ..with_ttl(5) };
+        // It has no deduplication property, but may get one.
+        let settings = with_ttl(5);
         let topic =
             NewTopic { name: "a".into(), kind: TopicType::Normal, queues: 1, if_not_exists: false, settings };
         assert!(matches!(meta.act(MetaAction::CreateTopic(topic)), Outcome::Topic(_)));

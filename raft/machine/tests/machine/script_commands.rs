@@ -97,6 +97,7 @@ pub fn command(line: &str) -> Bytes {
             let key_times = words.text("within").map(|_| KeyTimes {
                 window_ms: words.time_ms("within", 0),
                 life_ms: words.time_ms("life", 0),
+                expired_ms: expired_ms(&words),
             });
             encode_end_transaction_at(&transaction(&words), Resolution::Commit, key_times, level)
         }
@@ -210,6 +211,7 @@ fn publish(words: &Words) -> Publish {
                 hash: hash128(value.as_bytes()),
                 window_ms: words.time_ms("within", 600_000),
                 life_ms: words.time_ms("life", 0),
+                expired_ms: expired_ms(words),
             }),
             backlog_max: words.number("backlog", 0),
             timer_key: words.text("timer").map_or(0, |key| hash128(key.as_bytes())),
@@ -351,4 +353,9 @@ fn receipts(words: &Words) -> Vec<Receipt> {
         }
     };
     words.plain[1..].iter().map(receipt).collect()
+}
+
+/// The log time that `expired=` gives as a time since the start of the script.
+fn expired_ms(words: &Words) -> u64 {
+    words.text("expired").map_or(0, |_| EPOCH_MS + words.time_ms("expired", 0))
 }

@@ -1,8 +1,9 @@
 //! The value by which a topic deduplicates a message. It ends a row or the options of a command, or is absent.
 //!
 //! ```text
-//! u128 hash | varint window_ms | varint life_ms, unless it is 0
+//! u128 hash | varint window_ms | varint life_ms | varint expired_ms
 //! ```
+//! Of the last two, those at the end that are 0 are left out.
 
 use crate::coding::{Reader, put_varint};
 
@@ -15,21 +16,26 @@ pub struct BusinessKey {
     pub window_ms: u64,
     /// Once it is in its queue, it also counts for less than this many milliseconds. 0: only the window applies.
     pub life_ms: u64,
+    /// It does not count if it entered its queue at this log time or earlier. 0: no such time.
+    pub expired_ms: u64,
 }
 
 impl BusinessKey {
     /// A key for which only the window applies.
     pub fn within(hash: u128, window_ms: u64) -> BusinessKey {
-        BusinessKey { hash, window_ms, life_ms: 0 }
+        BusinessKey { hash, window_ms, life_ms: 0, expired_ms: 0 }
     }
 
     /// Appends the key, if there is one.
     pub fn put(key: Option<BusinessKey>, out: &mut Vec<u8>) {
-        if let Some(BusinessKey { hash, window_ms, life_ms }) = key {
+        if let Some(BusinessKey { hash, window_ms, life_ms, expired_ms }) = key {
             out.extend_from_slice(&hash.to_le_bytes());
             put_varint(out, window_ms);
-            if life_ms != 0 {
+            if life_ms != 0 || expired_ms != 0 {
                 put_varint(out, life_ms);
+            }
+            if expired_ms != 0 {
+                put_varint(out, expired_ms);
             }
         }
     }
@@ -40,7 +46,11 @@ impl BusinessKey {
             return Some(None);
         }
         let (hash, window_ms) = (reader.u128()?, reader.varint()?);
-        let life_ms = if reader.is_empty() { 0 } else { reader.varint().filter(|ms| *ms != 0)? };
-        Some(Some(BusinessKey { hash, window_ms, life_ms }))
+        let mut optional = || match reader.is_empty() {
+            true => Some(0),
+            // A key has one encoding.
+            false => reader.varint().filter(|ms| *ms != 0 || !reader.is_empty()),
+        };
+        Some(Some(BusinessKey { hash, window_ms, life_ms: optional()?, expired_ms: optional()? }))
     }
 }

@@ -98,8 +98,11 @@ mod tests {
             business_key: None,
             timer_key: 0,
         };
-        let business_key = Some(BusinessKey { hash: 3, window_ms: 2, life_ms: 1 });
-        for row in [row, TimerRow { business_key, ..row }, TimerRow { timer_key: 3, ..row }] {
+        let keyed = |life_ms, expired_ms| TimerRow {
+            business_key: Some(BusinessKey { hash: 3, window_ms: 2, life_ms, expired_ms }),
+            ..row
+        };
+        for row in [row, keyed(1, 0), keyed(0, 4), keyed(1, 4), TimerRow { timer_key: 3, ..row }] {
             let mut batch = Batch::default();
             row.put(&mut batch);
             let Some(Operation::Put(bytes, value)) = batch.operations().next() else { panic!("no put") };

@@ -107,7 +107,7 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
     let mut dedup = identity(message, topic);
     match business_key {
         Some(hash) if node.level >= FeatureLevel::BUSINESS_KEYS => {
-            options.business_key = Some(timed_key(hash, topic, node.level, now_ms));
+            options.business_key = Some(timed_key(hash, topic, node.level));
         }
         // Older nodes know one key for a message. The end of a transaction needs it to be the id.
         Some(hash) if !record.half => {
@@ -229,8 +229,8 @@ fn identity(message: &NewMessage, topic: &Topic) -> u128 {
 }
 
 /// A business key with the times for which an earlier message counts.
-fn timed_key(hash: u128, topic: &Topic, level: FeatureLevel, now_ms: u64) -> BusinessKey {
-    let times = KeyTimes::of(topic, now_ms);
+fn timed_key(hash: u128, topic: &Topic, level: FeatureLevel) -> BusinessKey {
+    let times = KeyTimes::of(topic);
     match level < FeatureLevel::KEY_LIVES && times.life_ms != 0 {
         // Older nodes count only from the send. A second delivery is better than none.
         true => BusinessKey::within(hash, times.life_ms),
@@ -394,8 +394,8 @@ pub(crate) mod tests {
     fn a_message_that_expired_under_an_earlier_time_to_live_holds_no_key() {
         let mut topic = topic();
         (topic.settings.ttl_ms, topic.mapping.expired_ms) = (Some(60_000), 5_000);
-        let life_ms = |now_ms| timed_key(1, &topic, FeatureLevel::KEY_LIVES, now_ms).life_ms;
-        assert_eq!([4_000, 8_000, 900_000].map(life_ms), [1, 3_000, 60_000]);
+        let key = timed_key(1, &topic, FeatureLevel::KEY_LIVES);
+        assert_eq!((key.life_ms, key.expired_ms), (60_000, 5_000));
     }
 
     #[test]
