@@ -51,6 +51,11 @@ impl SetBacks {
         self.0.push((index, to_ms));
     }
 
+    /// The log time after the last step back, or 0.
+    pub fn last_ms(&self) -> u64 {
+        self.0.last().map_or(0, |(_, to_ms)| *to_ms)
+    }
+
     /// The time in the header of the entry `index`, so that it ascends with the index. An entry from the future counts
     /// as just older than its messages: whoever deletes the messages up to one such entry must not hit those of all others.
     pub fn time_of(&self, index: u64, header_ms: u64) -> u64 {

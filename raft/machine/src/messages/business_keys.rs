@@ -26,10 +26,24 @@ impl<T: TableStore> Machine<T> {
             // The message still waits, so its life has not begun.
             return Some(taken);
         }
-        let holder = self.known(topic, queued_id, oldest_age_ms(key, self.progress.log_time_ms()), 0)?;
+        let holder = self.known(
+            topic,
+            queued_id,
+            oldest_age_ms(self.since_step_back(key), self.progress.log_time_ms()),
+            0,
+        )?;
         // A deleted message may never have been read. A second delivery is better than none.
         let (first, end) = self.queues.bounds(holder.queue);
         holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
+    }
+
+    /// A step back of the log time makes messages look new, also those that have expired. So where messages expire, only later ones
+    /// count.
+    fn since_step_back(&self, key: BusinessKey) -> BusinessKey {
+        match key.life_ms != 0 || key.expired_ms != 0 {
+            true => BusinessKey { expired_ms: key.expired_ms.max(self.progress.set_backs.last_ms()), ..key },
+            false => key,
+        }
     }
 
     /// Notes the offset of the delayed message with this number, if it still holds its key. The key's own entry does not change,
