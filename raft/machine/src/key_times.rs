@@ -25,7 +25,9 @@ impl KeyTimes {
         let window_ms = settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
         let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
         let lives = [settings.ttl_ms, retention_ms].into_iter().flatten();
-        let life_ms = lives.filter(|ms| (1..=window_ms).contains(ms)).min().unwrap_or(0);
+        // A short window is a life, too: only a life is safe from a step back of the log time.
+        let own_ms = (window_ms < DEDUP_WINDOW_MS).then_some(window_ms + 1);
+        let life_ms = lives.filter(|ms| (1..=window_ms).contains(ms)).chain(own_ms).min().unwrap_or(0);
         KeyTimes { window_ms, life_ms, expired_ms: topic.mapping.expired_ms }
     }
 

@@ -7,6 +7,7 @@ use crate::Machine;
 use crate::hash::hash128;
 use crate::limits::DEDUP_WINDOW_MS;
 use crate::names::{QueueKey, QueueOffset, TopicId};
+use crate::query::KnownMessage;
 use crate::request::{BusinessKey, MessageLocation, Published};
 
 impl<T: TableStore> Machine<T> {
@@ -26,24 +27,36 @@ impl<T: TableStore> Machine<T> {
             // The message still waits, so its life has not begun.
             return Some(taken);
         }
-        let holder = self.known(
-            topic,
-            queued_id,
-            oldest_age_ms(self.since_step_back(key), self.progress.log_time_ms()),
-            0,
-        )?;
+        let now_ms = self.progress.log_time_ms();
+        let holder =
+            self.known(topic, queued_id, self.since_step_back(oldest_age_ms(key, now_ms), now_ms), 0)?;
         // A deleted message may never have been read. A second delivery is better than none.
         let (first, end) = self.queues.bounds(holder.queue);
         holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
     }
 
-    /// A step back of the log time makes messages look new, also those that have expired. So where messages expire, only later ones
-    /// count.
-    fn since_step_back(&self, key: BusinessKey) -> BusinessKey {
-        match key.life_ms != 0 || key.expired_ms != 0 {
-            true => BusinessKey { expired_ms: key.expired_ms.max(self.progress.set_backs.last_ms()), ..key },
-            false => key,
+    /// As [`Machine::known_message`], for another broker group, which may drop a message because of the answer.
+    pub fn known_and_living(
+        &self,
+        topic: TopicId,
+        id: u128,
+        window_ms: Option<u64>,
+        now_ms: u64,
+    ) -> Option<KnownMessage> {
+        match self.known_message(topic, id, window_ms, now_ms)? {
+            // A business key has no content.
+            KnownMessage { content: 0, .. } if window_ms != Some(DEDUP_WINDOW_MS) => {
+                self.known_message(topic, id, self.since_step_back(window_ms, now_ms), now_ms)
+            }
+            known => Some(known),
         }
+    }
+
+    /// Shortens the highest age of a key's message. A step back of the log time makes all messages of the general window look new.
+    /// So if the age has a limit of its own, only the messages after the step are known to count.
+    fn since_step_back(&self, oldest_ms: Option<u64>, now_ms: u64) -> Option<u64> {
+        let since_ms = now_ms.saturating_sub(self.progress.set_backs.last_ms()).saturating_sub(1);
+        oldest_ms.map(|ms| ms.min(since_ms))
     }
 
     /// Notes the offset of the delayed message with this number, if it still holds its key. The key's own entry does not change,

@@ -7,14 +7,14 @@ use machine::command::{
     MirrorAppend, OffsetTarget, encode_acknowledge, encode_clear_spread, encode_delete_consumer,
     encode_delete_subscription, encode_delete_topic, encode_end_transaction, encode_fence_growth,
     encode_fence_queues, encode_mirror_append, encode_postpone, encode_publish, encode_receive,
-    encode_seal_mirrored, encode_set_offset, encode_short_publish_in, encode_trim,
+    encode_seal_mirrored, encode_set_back, encode_set_offset, encode_short_publish_in, encode_trim,
 };
-use machine::limits::CLEARED_AFTER_OFFSET_SET_MS;
+use machine::limits::{CLEARED_AFTER_OFFSET_SET_MS, DEDUP_WINDOW_MS};
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::outcome::{LeasedMessage, Outcome};
 use machine::request::{
-    Filter, MessageLocation, Publish, PublishOptions, Receipt, Receive, Rejection, Resolution, TopicRules,
-    Transaction,
+    BusinessKey, Filter, MessageLocation, Publish, PublishOptions, Receipt, Receive, Rejection, Resolution,
+    TopicRules, Transaction,
 };
 use store::tables::MemoryTables;
 
@@ -138,6 +138,22 @@ fn from_a_fence_on_only_what_was_sent_under_it_is_accepted() {
     let known = broker.0.machine.known(TOPIC, 2, None, 0).expect("it came a moment ago");
     assert_eq!((known.queue, known.place), (queue(3), MessageLocation::Queued(QueueOffset(0))));
     assert_eq!(broker.0.machine.known(TOPIC, 9, None, 0), None);
+}
+
+#[test]
+fn after_a_step_back_no_other_broker_group_is_told_of_a_key_that_may_have_expired() {
+    let mut broker = Broker::new();
+    broker.0.now_ms += 9_000_000;
+    let mut keyed = publish(0, 1, 5, 0);
+    (keyed.options.content, keyed.options.business_key) = (7, Some(BusinessKey::within(2, DEDUP_WINDOW_MS)));
+    assert_eq!(broker.send(&keyed), Ok(false));
+    broker.0.now_ms -= 8_000_000;
+    assert_eq!(broker.one(encode_set_back()), Outcome::Done);
+    let is_known = |(id, window_ms)| {
+        broker.0.machine.known_and_living(TOPIC, id, Some(window_ms), broker.0.now_ms + 10).is_some()
+    };
+    // The id, the key in the general window, and the key of a message with a short life.
+    assert_eq!([(1, 8_000), (2, DEDUP_WINDOW_MS), (2, 8_000)].map(is_known), [true, true, false]);
 }
 
 #[test]

@@ -233,7 +233,7 @@ fn timed_key(hash: u128, topic: &Topic, level: FeatureLevel) -> BusinessKey {
     let times = KeyTimes::of(topic);
     match level < FeatureLevel::KEY_LIVES && times.life_ms != 0 {
         // Older nodes count only from the send. A second delivery is better than none.
-        true => BusinessKey::within(hash, times.life_ms),
+        true => BusinessKey::within(hash, times.life_ms.min(times.window_ms)),
         false => times.key(hash),
     }
 }
@@ -396,6 +396,14 @@ pub(crate) mod tests {
         (topic.settings.ttl_ms, topic.mapping.expired_ms) = (Some(60_000), 5_000);
         let key = timed_key(1, &topic, FeatureLevel::KEY_LIVES);
         assert_eq!((key.life_ms, key.expired_ms), (60_000, 5_000));
+    }
+
+    #[test]
+    fn a_short_window_is_a_life_only_for_nodes_that_know_lives() {
+        let mut topic = topic();
+        (topic.settings.dedup_window_ms, topic.settings.ttl_ms) = (Some(10_000), Some(11_000));
+        assert_eq!(timed_key(1, &topic, FeatureLevel::KEY_LIVES).life_ms, 10_001);
+        assert_eq!(timed_key(1, &topic, FeatureLevel::WORK_QUEUES), BusinessKey::within(1, 10_000));
     }
 
     #[test]
