@@ -25,20 +25,20 @@ impl KeyTimes {
         let window_ms = settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
         let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
         let lives = [settings.ttl_ms, retention_ms].into_iter().flatten();
-        // A short window is a life, too: only a life is safe from a step back of the log time.
-        let own_ms = (window_ms < DEDUP_WINDOW_MS).then_some(window_ms + 1);
-        let life_ms = lives.filter(|ms| (1..=window_ms).contains(ms)).chain(own_ms).min().unwrap_or(0);
+        let life_ms = lives.filter(|ms| (1..=window_ms).contains(ms)).min().unwrap_or(0);
         KeyTimes { window_ms, life_ms, expired_ms: topic.mapping.expired_ms }
     }
 
-    /// The key with this hash and these times.
+    /// The key with this hash and these times. It always has a life, which tells it from a key for older nodes. A life that outlasts
+    /// the window changes nothing else.
     pub fn key(self, hash: u128) -> BusinessKey {
-        BusinessKey { hash, window_ms: self.window_ms, life_ms: self.life_ms, expired_ms: self.expired_ms }
+        let life_ms = if self.life_ms == 0 { self.window_ms.saturating_add(1) } else { self.life_ms };
+        BusinessKey { hash, window_ms: self.window_ms, life_ms, expired_ms: self.expired_ms }
     }
 
     /// The key of a half message at its commit. Its window never grows: the topic may have another property by now, or none, and then
     /// the longer window was never meant for this key.
     pub(crate) fn at_commit(self, begun: BusinessKey) -> BusinessKey {
-        BusinessKey { window_ms: self.window_ms.min(begun.window_ms), ..self.key(begun.hash) }
+        KeyTimes { window_ms: self.window_ms.min(begun.window_ms), ..self }.key(begun.hash)
     }
 }

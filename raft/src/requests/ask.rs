@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::query::{Answer, Query};
 use machine::request::RequestError;
@@ -402,7 +403,10 @@ fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<A
         Query::Known { topic, generation, queues, ids } => {
             let replica = group.replica();
             let machine = replica.broker();
-            let known = |(id, window_ms)| machine.known_and_living(topic, id, window_ms, clock::now_ms());
+            let known = |(id, window_ms)| match catalog.feature_level >= FeatureLevel::KEY_LIVES {
+                true => machine.known_and_living(topic, id, window_ms, clock::now_ms()),
+                false => machine.known_message(topic, id, window_ms, clock::now_ms()),
+            };
             let is_fenced =
                 machine.spread_generation(topic) >= generation && machine.fenced_queues(topic) >= queues;
             Ok(Answer::Known(is_fenced.then(|| ids.into_iter().map(known).collect())))

@@ -8,7 +8,7 @@ use crate::hash::hash128;
 use crate::limits::DEDUP_WINDOW_MS;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::query::KnownMessage;
-use crate::request::{BusinessKey, MessageLocation, Published};
+use crate::request::{BusinessKey, KeyTimes, MessageLocation, Published};
 
 impl<T: TableStore> Machine<T> {
     /// The message that has taken a key, as the answer to a repeat of it.
@@ -17,7 +17,7 @@ impl<T: TableStore> Machine<T> {
         if !self.are_offsets_exact() {
             return None;
         }
-        let taken = self.known(topic, key.hash, own_window(key), 0)?;
+        let taken = self.taken_in_window(topic, key)?;
         // The entry with the offset is as old as the message in its queue.
         let queued_id = match taken.place {
             MessageLocation::Queued(_) => key.hash,
@@ -27,15 +27,28 @@ impl<T: TableStore> Machine<T> {
             // The message still waits, so its life has not begun.
             return Some(taken);
         }
-        let now_ms = self.progress.log_time_ms();
-        let holder =
-            self.known(topic, queued_id, self.since_step_back(oldest_age_ms(key, now_ms), now_ms), 0)?;
+        let holder = self.known(topic, queued_id, oldest_age_ms(key, self.progress.log_time_ms()), 0)?;
         // A deleted message may never have been read. A second delivery is better than none.
         let (first, end) = self.queues.bounds(holder.queue);
         holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
     }
 
-    /// As [`Machine::known_message`], for another broker group, which may drop a message because of the answer.
+    /// The entry of a key within its window. A step back of the log time makes all earlier messages look new, also those whose window
+    /// or life had ended, so only later ones count. A key without a life is for older nodes, which must get the same result.
+    fn taken_in_window(&self, topic: TopicId, key: BusinessKey) -> Option<Published> {
+        let oldest_ms = match key.life_ms {
+            0 => (key.window_ms < DEDUP_WINDOW_MS).then_some(key.window_ms),
+            _ => {
+                let after_step_ms = self.progress.set_backs.last_ms() + 1;
+                Some(key.window_ms.min(self.progress.log_time_ms().checked_sub(after_step_ms)?))
+            }
+        };
+        self.known(topic, key.hash, oldest_ms, 0)
+    }
+
+    /// As [`Machine::known_message`], for another broker group, which may drop a message because of the answer. So a business key
+    /// must also be held by the rules for a send here. Needs [`crate::features::FeatureLevel::KEY_LIVES`]: from that level on, only a
+    /// business key has no content.
     pub fn known_and_living(
         &self,
         topic: TopicId,
@@ -43,20 +56,9 @@ impl<T: TableStore> Machine<T> {
         window_ms: Option<u64>,
         now_ms: u64,
     ) -> Option<KnownMessage> {
-        match self.known_message(topic, id, window_ms, now_ms)? {
-            // A business key has no content.
-            KnownMessage { content: 0, .. } if window_ms != Some(DEDUP_WINDOW_MS) => {
-                self.known_message(topic, id, self.since_step_back(window_ms, now_ms), now_ms)
-            }
-            known => Some(known),
-        }
-    }
-
-    /// Shortens the highest age of a key's message. A step back of the log time makes all messages of the general window look new.
-    /// So if the age has a limit of its own, only the messages after the step are known to count.
-    fn since_step_back(&self, oldest_ms: Option<u64>, now_ms: u64) -> Option<u64> {
-        let since_ms = now_ms.saturating_sub(self.progress.set_backs.last_ms()).saturating_sub(1);
-        oldest_ms.map(|ms| ms.min(since_ms))
+        let times = KeyTimes { window_ms: window_ms.unwrap_or(DEDUP_WINDOW_MS), life_ms: 0, expired_ms: 0 };
+        self.known_message(topic, id, window_ms, now_ms)
+            .filter(|known| known.content != 0 || self.holder_of(topic, times.key(id)).is_some())
     }
 
     /// Notes the offset of the delayed message with this number, if it still holds its key. The key's own entry does not change,
@@ -96,9 +98,4 @@ pub(super) fn oldest_age_ms(key: BusinessKey, now_ms: u64) -> Option<u64> {
     let since_expiry_ms =
         (key.expired_ms != 0).then(|| now_ms.saturating_sub(key.expired_ms).saturating_sub(1));
     key.life_ms.checked_sub(1).into_iter().chain(since_expiry_ms).min()
-}
-
-/// `None` for the general window.
-fn own_window(key: BusinessKey) -> Option<u64> {
-    (key.window_ms < DEDUP_WINDOW_MS).then_some(key.window_ms)
 }

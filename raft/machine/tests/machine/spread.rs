@@ -141,19 +141,22 @@ fn from_a_fence_on_only_what_was_sent_under_it_is_accepted() {
 }
 
 #[test]
-fn after_a_step_back_no_other_broker_group_is_told_of_a_key_that_may_have_expired() {
-    let mut broker = Broker::new();
-    broker.0.now_ms += 9_000_000;
-    let mut keyed = publish(0, 1, 5, 0);
-    (keyed.options.content, keyed.options.business_key) = (7, Some(BusinessKey::within(2, DEDUP_WINDOW_MS)));
-    assert_eq!(broker.send(&keyed), Ok(false));
-    broker.0.now_ms -= 8_000_000;
-    assert_eq!(broker.one(encode_set_back()), Outcome::Done);
-    let is_known = |(id, window_ms)| {
-        broker.0.machine.known_and_living(TOPIC, id, Some(window_ms), broker.0.now_ms + 10).is_some()
-    };
-    // The id, the key in the general window, and the key of a message with a short life.
-    assert_eq!([(1, 8_000), (2, DEDUP_WINDOW_MS), (2, 8_000)].map(is_known), [true, true, false]);
+fn no_other_broker_group_is_told_of_a_key_after_a_step_back_or_a_trim() {
+    for (back_ms, command) in [(8_000_000, encode_set_back()), (0, encode_trim(queue(0), 1))] {
+        let mut broker = Broker::new();
+        broker.0.now_ms += 9_000_000;
+        let mut keyed = publish(0, 1, 5, 0);
+        (keyed.options.content, keyed.options.business_key) =
+            (7, Some(BusinessKey::within(2, DEDUP_WINDOW_MS)));
+        assert_eq!(broker.send(&keyed), Ok(false));
+        let id_and_key = |broker: &Broker| {
+            [1, 2].map(|id| broker.0.machine.known_and_living(TOPIC, id, Some(8_000), 0).is_some())
+        };
+        assert_eq!(id_and_key(&broker), [true, true]);
+        broker.0.now_ms -= back_ms;
+        broker.one(command);
+        assert_eq!(id_and_key(&broker), [true, false], "{back_ms} ms back");
+    }
 }
 
 #[test]

@@ -231,10 +231,11 @@ fn identity(message: &NewMessage, topic: &Topic) -> u128 {
 /// A business key with the times for which an earlier message counts.
 fn timed_key(hash: u128, topic: &Topic, level: FeatureLevel) -> BusinessKey {
     let times = KeyTimes::of(topic);
-    match level < FeatureLevel::KEY_LIVES && times.life_ms != 0 {
+    match (level >= FeatureLevel::KEY_LIVES, times.life_ms) {
+        (true, _) => times.key(hash),
+        (false, 0) => BusinessKey::within(hash, times.window_ms),
         // Older nodes count only from the send. A second delivery is better than none.
-        true => BusinessKey::within(hash, times.life_ms.min(times.window_ms)),
-        false => times.key(hash),
+        (false, life_ms) => BusinessKey::within(hash, life_ms),
     }
 }
 
@@ -399,7 +400,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_short_window_is_a_life_only_for_nodes_that_know_lives() {
+    fn a_key_has_a_life_unless_it_is_for_older_nodes() {
         let mut topic = topic();
         (topic.settings.dedup_window_ms, topic.settings.ttl_ms) = (Some(10_000), Some(11_000));
         assert_eq!(timed_key(1, &topic, FeatureLevel::KEY_LIVES).life_ms, 10_001);
