@@ -403,13 +403,16 @@ fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<A
         Query::Known { topic, generation, queues, ids } => {
             let replica = group.replica();
             let machine = replica.broker();
-            let known = |(id, window_ms)| match catalog.feature_level >= FeatureLevel::KEY_LIVES {
-                true => machine.known_and_living(topic, id, window_ms, clock::now_ms()),
-                false => machine.known_message(topic, id, window_ms, clock::now_ms()),
+            // Only the lookup after a spread has a generation. The others just choose the broker group whose command decides.
+            let drops = generation > 0 && catalog.feature_level >= FeatureLevel::KEY_LIVES;
+            let known = |&(id, window_ms)| machine.known_message(topic, id, window_ms, clock::now_ms());
+            let answers = || match drops {
+                true => machine.known_and_living(topic, &ids, clock::now_ms()),
+                false => ids.iter().map(known).collect(),
             };
             let is_fenced =
                 machine.spread_generation(topic) >= generation && machine.fenced_queues(topic) >= queues;
-            Ok(Answer::Known(is_fenced.then(|| ids.into_iter().map(known).collect())))
+            Ok(Answer::Known(is_fenced.then(answers)))
         }
         Query::Packs { after, max } => {
             let packs = group.replica().broker().packs_after(after, max.min(PACKS_LISTED_AT_ONCE));

@@ -8,7 +8,7 @@ use crate::hash::hash128;
 use crate::limits::DEDUP_WINDOW_MS;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::query::KnownMessage;
-use crate::request::{BusinessKey, KeyTimes, MessageLocation, Published};
+use crate::request::{BusinessKey, KeyTimes, MessageLocation, Publish, Published};
 
 impl<T: TableStore> Machine<T> {
     /// The message that has taken a key, as the answer to a repeat of it.
@@ -46,19 +46,24 @@ impl<T: TableStore> Machine<T> {
         self.known(topic, key.hash, oldest_ms, 0)
     }
 
-    /// As [`Machine::known_message`], for another broker group, which may drop a message because of the answer. So a business key
-    /// must also be held by the rules for a send here. Needs [`crate::features::FeatureLevel::KEY_LIVES`]: from that level on, only a
-    /// business key has no content.
+    /// The answers to [`Publish::living_lookup_keys`] of several messages. The caller drops a message because of them, so a business key
+    /// must also be held by the rules for a send here.
     pub fn known_and_living(
         &self,
         topic: TopicId,
-        id: u128,
-        window_ms: Option<u64>,
+        keys: &[(u128, Option<u64>)],
         now_ms: u64,
-    ) -> Option<KnownMessage> {
-        let times = KeyTimes { window_ms: window_ms.unwrap_or(DEDUP_WINDOW_MS), life_ms: 0, expired_ms: 0 };
-        self.known_message(topic, id, window_ms, now_ms)
-            .filter(|known| known.content != 0 || self.holder_of(topic, times.key(id)).is_some())
+    ) -> Vec<Option<KnownMessage>> {
+        let answer = |(at, &(id, window_ms)): (usize, &(u128, Option<u64>))| {
+            // The last key of a message is its business key, or else its id again.
+            let place = at % Publish::LOOKUP_KEYS;
+            let is_id = place + 1 < Publish::LOOKUP_KEYS || keys[at - place].0 == id;
+            let times =
+                KeyTimes { window_ms: window_ms.unwrap_or(DEDUP_WINDOW_MS), life_ms: 0, expired_ms: 0 };
+            self.known_message(topic, id, window_ms, now_ms)
+                .filter(|_| is_id || self.holder_of(topic, times.key(id)).is_some())
+        };
+        keys.iter().enumerate().map(answer).collect()
     }
 
     /// Notes the offset of the delayed message with this number, if it still holds its key. The key's own entry does not change,

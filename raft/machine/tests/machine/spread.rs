@@ -146,16 +146,18 @@ fn no_other_broker_group_is_told_of_a_key_after_a_step_back_or_a_trim() {
         let mut broker = Broker::new();
         broker.0.now_ms += 9_000_000;
         let mut keyed = publish(0, 1, 5, 0);
-        (keyed.options.content, keyed.options.business_key) =
-            (7, Some(BusinessKey::within(2, DEDUP_WINDOW_MS)));
+        keyed.options.business_key = Some(BusinessKey::within(2, DEDUP_WINDOW_MS));
         assert_eq!(broker.send(&keyed), Ok(false));
-        let id_and_key = |broker: &Broker| {
-            [1, 2].map(|id| broker.0.machine.known_and_living(TOPIC, id, Some(8_000), 0).is_some())
+        // The same id without a key, and another id with the key.
+        let repeats = [publish(0, 1, 5, 1), Publish { dedup: 3, ..keyed }];
+        let keys: Vec<_> = repeats.iter().flat_map(|it| it.living_lookup_keys(0)).collect();
+        let found = |broker: &Broker| -> Vec<bool> {
+            broker.0.machine.known_and_living(TOPIC, &keys, 0).iter().map(Option::is_some).collect()
         };
-        assert_eq!(id_and_key(&broker), [true, true]);
+        assert_eq!(found(&broker), [true, false, true, false, false, true]);
         broker.0.now_ms -= back_ms;
         broker.one(command);
-        assert_eq!(id_and_key(&broker), [true, false], "{back_ms} ms back");
+        assert_eq!(found(&broker), [true, false, true, false, false, false], "{back_ms} ms back");
     }
 }
 
