@@ -139,7 +139,8 @@ class Topic:
         """The entry of a delivery, which must be in its queue, unchanged, and where it always was."""
         entries = [entry for entry in self.entries if entry.message.body == delivery.body]
         expect(entries, "phantom", f"{self.name} delivers {delivery.body}, which it should not have")
-        entry = min(entries, key=lambda entry: (entry.place != delivery.place, entry.stage is not Stage.QUEUED, bool(entry.place)))
+        # A rescheduled message has the body of its first send, which may have been purged unread.
+        entry = min(entries, key=lambda it: (it.place != delivery.place, it.stage is not Stage.QUEUED, bool(it.place), it.is_purged))
         message = entry.message
         expect(entry.stage is Stage.QUEUED, "phantom", f"{message.body} is delivered, but is {entry.stage.value}")
         expect(entry.place in (None, delivery.place), "stored twice", f"{message.body} is at {entry.place} and at {delivery.place}")

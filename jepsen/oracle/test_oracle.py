@@ -274,6 +274,13 @@ class WorkQueueTest(WithTopicAndGroup):
             self.topic.identify(Delivery(first.id, first.body, None, None, (0, 1), 1, "r"))
         self.assert_breaks("timer key", self.send(kind="delay", timer_key="x"), queue=1)
 
+    def test_a_message_that_was_purged_and_sent_again_comes_once(self):
+        message = self.send()
+        self.model.purge(self.topic, is_mirrored=False)
+        self.topic.add(Entry(message, Stage.QUEUED, sent=1, queued=1))
+        self.deliver(message)
+        self.assert_breaks("repeated", message, queue=1)
+
     def test_an_extension_ends_the_old_receipt(self):
         self.deliver(self.send())
         self.assertEqual(self.group.ended_receipts(self.topic), [])
