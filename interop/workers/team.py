@@ -11,9 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from cluster import Cluster
+from testbench.cluster import ClusterError
 from testbench.commands import SLOW, until
 
 PATIENCE_SECONDS = 90
+# An exit code of `ledgermq`.
+NOTHING_TO_EXPORT = 3
 
 
 class Wrong(Exception):
@@ -89,8 +92,11 @@ class Team:
         self.wait(f"start {times} of {name}", lambda: len(self.attempts(name)) >= times)
 
     def stored(self) -> Counter[str]:
-        lines = self.cluster.run("topic", "export", self.results, "--endpoint", self.cluster.endpoint).splitlines()
-        return Counter(json.loads(line)["body"].strip() for line in lines)
+        """The results so far. A look can come before the first result."""
+        done = self.cluster.attempt("topic", "export", self.results, "--endpoint", self.cluster.endpoint)
+        if done.returncode not in (0, NOTHING_TO_EXPORT):
+            raise ClusterError(f"ledgermq topic export {self.results}: exit {done.returncode}: {done.stderr.strip()}")
+        return Counter(json.loads(line)["body"].strip() for line in done.stdout.splitlines())
 
     def await_results(self) -> None:
         self.wait("all results", lambda: self.stored().keys() >= set(self.expected))
