@@ -166,6 +166,7 @@ fn one_more_copy_is_refused_and_the_others_continue() {
             kind: TopicType::Normal,
             queues: 1,
             ordered_queues: 1,
+            keyed_queues: 0,
             settings: TopicSettings::default(),
             via: vec![ClusterId(7)],
         };

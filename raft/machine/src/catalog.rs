@@ -95,6 +95,11 @@ pub struct Mapping {
     /// skipped them, so their business keys do not count. 0: none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_ms: u64,
+    /// A business key chooses its broker group among this many of the topic's first queues: the number before the topic first got more
+    /// while it had a dedup property. Only that broker group knows the key, so the choice must not change. A copy has the number of its
+    /// original. 0: all queues.
+    #[serde(default, skip_serializing_if = "is_no_queue")]
+    pub keyed: u32,
 }
 
 /// A topic got more queues.
@@ -157,7 +162,7 @@ impl Mapping {
     }
 }
 
-fn is_no_queue(count: &u32) -> bool {
+pub(crate) fn is_no_queue(count: &u32) -> bool {
     *count == 0
 }
 
@@ -195,6 +200,18 @@ impl Topic {
     /// The queue number of a message group, by the hash of its name.
     pub fn queue_of(&self, order_hash: u64) -> u32 {
         (order_hash % self.ordered().len() as u64) as u32
+    }
+
+    /// The queue number of a business key while the topic has its first `queues` queues. It is among those whose numbers are equal
+    /// modulo [`Mapping::keyed`], so it is the same in a copy with other broker groups.
+    pub fn queue_of_key(&self, key: u128, queues: u32) -> u32 {
+        let (hash, queues) = ((key >> 64) as u64, &self.queues[..queues as usize]);
+        let keyed = self.first(self.mapping.keyed).len().min(queues.len());
+        let home = (hash % keyed as u64) as usize;
+        // Only a topic of dead letters has such queues in other broker groups.
+        let mut beside = (home..queues.len()).step_by(keyed).filter(|number| queues[*number] == queues[home]);
+        let turn = hash / keyed as u64 % beside.clone().count() as u64;
+        beside.nth(turn as usize).unwrap_or(home) as u32
     }
 
     /// A broker group's share of the maximum backlog, by its number of queues; 0 if the topic has no maximum.

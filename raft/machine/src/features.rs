@@ -159,6 +159,8 @@ impl FeatureLevel {
     pub const COMPARED_BROKERS: FeatureLevel = FeatureLevel(12);
     /// No receipt from before a recovery or a restore fits a later lease ([`crate::command::Command::Recovered`]).
     pub const NOTED_RECOVERIES: FeatureLevel = FeatureLevel(12);
+    /// A business key stays in its broker group when its topic gets more queues ([`crate::catalog::Mapping::keyed`]).
+    pub const KEYS_IN_PLACE: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

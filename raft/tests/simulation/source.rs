@@ -175,6 +175,7 @@ impl MirrorClient for Source {
             kind: TopicType::Normal,
             queues: QUEUES,
             ordered_queues: QUEUES,
+            keyed_queues: 0,
             settings: TopicSettings::default(),
             via: vec![CLUSTER],
         };

@@ -189,6 +189,7 @@ impl<T: TableStore> MetaMachine<T> {
 
     pub(crate) fn put_topic(&mut self, mut topic: Topic) -> Topic {
         work_queue::confine(&mut topic, &self.catalog);
+        work_queue::keep_keys_in_place(&mut topic, &self.catalog);
         if let Some(before) = self.catalog.topics.get(&topic.name)
             && before.queues.len() < topic.queues.len()
             && self.catalog.feature_level >= FeatureLevel::GROWTHS

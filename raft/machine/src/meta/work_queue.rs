@@ -52,3 +52,25 @@ fn keep_together(topic: &mut Topic, placed: usize, catalog: &Catalog) {
         topic.queues.fill(first);
     }
 }
+
+/// Keeps each business key in its broker group when a topic in several gets more queues: see [`crate::catalog::Mapping::keyed`]. A new
+/// queue joins the earlier one whose keys it shares.
+pub(crate) fn keep_keys_in_place(topic: &mut Topic, catalog: &Catalog) {
+    let Some(before) = catalog.topics.get(&topic.name) else { return };
+    let (placed, has_keys) = (before.queues.len(), |topic: &Topic| topic.settings.dedup_property.is_some());
+    if catalog.mirror_of(topic).is_none() && catalog.feature_level >= FeatureLevel::KEYS_IN_PLACE {
+        let moves_keys = has_keys(before) && placed < topic.queues.len() && topic.groups().len() > 1;
+        if !has_keys(topic) {
+            topic.mapping.keyed = 0;
+        } else if moves_keys && topic.mapping.keyed == 0 {
+            topic.mapping.keyed = placed as u32;
+        }
+    }
+    let keyed = topic.mapping.keyed as usize;
+    // A topic of dead letters needs a queue in every broker group.
+    if keyed != 0 && !topic.name.starts_with(DEAD_LETTERS_PREFIX) {
+        for number in placed..topic.queues.len() {
+            topic.queues[number] = topic.queues[number % keyed];
+        }
+    }
+}

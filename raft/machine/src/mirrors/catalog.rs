@@ -340,7 +340,7 @@ impl<T: TableStore> MetaMachine<T> {
             revision: 0,
             settings,
             spread: ordered(original),
-            mapping: Mapping::default(),
+            mapping: Mapping { keyed: original.keyed_queues, ..Mapping::default() },
         };
         self.put_topic(topic)
     }
@@ -349,6 +349,7 @@ impl<T: TableStore> MetaMachine<T> {
     fn widen_copy(&mut self, topic: Topic, original: &Original) -> Result<Topic, Rejection> {
         let before = topic.queues.len() as u32;
         let mut changed = Topic { spread: ordered(original), ..topic.clone() };
+        changed.mapping.keyed = original.keyed_queues;
         if original.queues > before {
             changed.queues.extend(self.distribute_queues(topic.id, topic.kind, before..original.queues));
         }

@@ -217,6 +217,9 @@ pub struct Original {
     pub queues: u32,
     /// Number of queues that its message groups use.
     pub ordered_queues: u32,
+    /// Its [`crate::catalog::Mapping::keyed`]. Needs [`crate::features::FeatureLevel::KEYS_IN_PLACE`].
+    #[serde(default, skip_serializing_if = "crate::catalog::is_no_queue")]
+    pub keyed_queues: u32,
     /// Settings for a new copy.
     #[serde(default, skip_serializing_if = "TopicSettings::is_empty")]
     pub settings: TopicSettings,

@@ -440,6 +440,34 @@ fn a_topic_remembers_each_growth_for_which_a_send_can_be_repeated() {
 }
 
 #[test]
+fn a_business_key_stays_in_its_broker_group_when_its_topic_gets_more_queues() {
+    let with_property = |name: &str| {
+        let settings = TopicSettings { dedup_property: Some(name.into()), ..TopicSettings::default() };
+        MetaAction::UpdateTopic { name: "t".into(), kind: None, queues: None, settings }
+    };
+    let queues = |topic: &Topic| -> Vec<u32> {
+        let keys = (0..1_000_u32).map(|number| machine::hash::hash128(&number.to_be_bytes()));
+        keys.map(|key| topic.queue_of_key(key, topic.queues.len() as u32)).collect()
+    };
+    let groups =
+        |topic: &Topic| queues(topic).iter().map(|it| topic.queues[*it as usize]).collect::<Vec<_>>();
+    // The replicas of an older version must get the same rows (rule R4).
+    for (level, stays) in [(FeatureLevel::KEYS_IN_PLACE, true), (FeatureLevel::WORK_QUEUES, false)] {
+        let mut meta = Meta::with_groups(&[1, 2]);
+        meta.act(MetaAction::RaiseFeatureLevel(level));
+        meta.act(new_topic("t".into(), 2));
+        let first = topic_of(meta.act(with_property("order")));
+        for count in [3, 7] {
+            meta.reopened();
+            let grown = topic_of(meta.act(widen(count)));
+            assert_eq!(groups(&grown) == groups(&first), stays, "{count} queues at level {level}");
+            assert!((0..count as u32).all(|number| queues(&grown).contains(&number)), "a queue gets no keys");
+        }
+        assert_eq!(topic_of(meta.act(with_property(""))).mapping.keyed, 0);
+    }
+}
+
+#[test]
 fn pages_by_timer_key_have_a_timer_that_is_moved_between_them() {
     let timer = |key: usize, due_ms: u64| {
         let mut timer = Publish { dedup: u128::from(due_ms), ..delayed(vec![]) };

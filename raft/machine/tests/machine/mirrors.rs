@@ -378,6 +378,7 @@ fn original(name: &str, id: u32, queues: u32) -> Original {
         kind: TopicType::Fifo,
         queues,
         ordered_queues: 2,
+        keyed_queues: 0,
         settings: TopicSettings::default(),
         via: vec![SOURCE],
     }

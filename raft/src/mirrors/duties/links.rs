@@ -253,6 +253,7 @@ fn is_current(catalog: &Catalog, mirror: &Mirror, original: &Original) -> bool {
     let is_same = |topic: &Topic| {
         topic.queues.len() == original.queues as usize
             && topic.ordered().len() == original.ordered_queues as usize
+            && topic.mapping.keyed == original.keyed_queues
             && (copy.original, &copy.via) == (original.id, &original.via)
     };
     copy.state != CopyState::Copying || topic.is_some_and(is_same)

@@ -36,6 +36,9 @@ pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
     if level < FeatureLevel::ISOLATED_RETRIES {
         facts.groups.iter_mut().for_each(|group| group.settings.isolate_retries = false);
     }
+    if level < FeatureLevel::KEYS_IN_PLACE {
+        facts.topics.iter_mut().for_each(|topic| topic.keyed_queues = 0);
+    }
     if level < FeatureLevel::LASTING_KEEPING {
         facts.keeping.clear();
     }
@@ -313,6 +316,7 @@ mod tests {
             kind: TopicType::Fifo,
             queues,
             ordered_queues,
+            keyed_queues: 0,
             settings: TopicSettings::default(),
             via: Vec::new(),
         };

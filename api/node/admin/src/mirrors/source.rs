@@ -75,7 +75,7 @@ pub(crate) async fn describe(
         let copied = catalog.mirror_of(topic).and_then(|mirror| mirror.copies.get(&topic.name));
         let via = copied.map(|copy| copy.via.as_slice()).unwrap_or_default().iter().chain([&id]);
         let via = via.map(|id| id.to_string()).collect();
-        topics.push(SourceTopic { topic: Some(wire_topic(topic)), via });
+        topics.push(SourceTopic { topic: Some(wire_topic(topic)), via, keyed_queues: topic.mapping.keyed });
     }
     for pattern in &request.topics {
         if prefix_of(pattern)
@@ -394,6 +394,7 @@ pub fn original(source: SourceTopic) -> Result<Original, String> {
         kind: kind.ok_or_else(|| refused("it has no type".to_owned()))?,
         queues: topic.queues,
         ordered_queues: topic.ordered_queues,
+        keyed_queues: source.keyed_queues,
         // The retention follows by its own rules. The place for old messages is a matter of each cluster.
         settings: TopicSettings { retention_ms: None, retention_bytes: None, ..settings.for_copy() },
         via: via.ok_or_else(|| refused("the source names clusters without ids".to_owned()))?,

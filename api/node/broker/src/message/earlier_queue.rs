@@ -3,7 +3,8 @@
 //! A message without a message group gets its queue by a hash. With more queues that can be in another broker group, which does
 //! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the send
 //! fails, as it would have without the new queues: only that broker group can tell a repeat from a new message. It answers behind a
-//! fence, so it refuses a first attempt that is still on its way.
+//! fence, so it refuses a first attempt that is still on its way. A business key moves only below feature level 12: see
+//! [`machine::catalog::Mapping::keyed`].
 //!
 //! An id that was made after the change is mostly new, but its client's clock may be ahead. Its first send is then a minute old. So this
 //! node's replica knows it, and new messages need not wait for the leader.
@@ -49,7 +50,7 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
             let key = business_key_of_new(message, &topic.settings);
             let id = &record.message_id;
             let looks_new = key.is_none() && born_ms(id) > Some(known_ms) && tells_when_it_came(id, now_ms);
-            let group = |queues| topic.queues[queue_by_hash(record, key, queues) as usize];
+            let group = |queues| topic.queues[queue_by_hash(record, key, topic, queues) as usize];
             if record.message_group.is_none()
                 && record.lite_topic.is_none()
                 && super::publish::stored_timer_key(record).is_none()
@@ -109,7 +110,8 @@ mod tests {
         for message in &mut messages {
             (message.record.message_id, message.record.message_group) = (ids.next(), None);
         }
-        let moved = (0..messages.len()).filter(|at| queue_by_hash(&messages[*at].record, None, 4) > 0);
+        let moved =
+            (0..messages.len()).filter(|at| queue_by_hash(&messages[*at].record, None, &topic, 4) > 0);
         assert_eq!(
             candidates(&topic, &messages),
             Candidates::from([((RaftGroupId(1), true), moved.collect())])

@@ -96,7 +96,7 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
             (None, Some(chosen)) if business_key.is_none() => chosen % queues,
             (None, chosen) => {
                 // Only one broker group remembers a business key, but it does so for all its queues.
-                let hashed = queue_by_hash(record, business_key, queues);
+                let hashed = queue_by_hash(record, business_key, topic, queues);
                 let is_beside =
                     |chosen: &u32| topic.queues[*chosen as usize] == topic.queues[hashed as usize];
                 chosen.map(|chosen| chosen % queues).filter(is_beside).unwrap_or(hashed)
@@ -212,10 +212,17 @@ pub fn lite_group(topic: &Topic, name_hash: u64) -> RaftGroupId {
     groups[(name_hash % groups.len() as u64) as usize]
 }
 
-/// The queue of a message that nothing else places. A repeat of it gets the same one.
-pub(super) fn queue_by_hash(record: &MessageRecord, business_key: Option<u128>, queues: u32) -> u32 {
-    let hash = business_key.map_or_else(|| hash64(record.message_id.as_bytes()), |key| (key >> 64) as u64);
-    (hash % u64::from(queues)) as u32
+/// The queue of a message that nothing else places, among the first `queues` of its topic. A repeat of it gets the same one.
+pub(super) fn queue_by_hash(
+    record: &MessageRecord,
+    business_key: Option<u128>,
+    topic: &Topic,
+    queues: u32,
+) -> u32 {
+    match business_key {
+        Some(key) => topic.queue_of_key(key, queues),
+        None => (hash64(record.message_id.as_bytes()) % u64::from(queues)) as u32,
+    }
 }
 
 /// The id by which the state machine knows a message. A half message with a `send_id` has its topic in it: the end of its

@@ -131,6 +131,7 @@ impl RocketMq {
                 kind: TopicType::Mixed,
                 queues: layout.queues,
                 ordered_queues: layout.queues,
+                keyed_queues: 0,
                 settings: TopicSettings::default(),
                 via: vec![id()],
             });

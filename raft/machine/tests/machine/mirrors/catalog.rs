@@ -156,3 +156,24 @@ fn a_mirror_forgets_deleted_copies_and_none_that_it_writes() {
     let catalog = meta.machine.catalog();
     assert_eq!(catalog.mirrors["dr"].copies.keys().collect::<Vec<_>>(), ["orders"]);
 }
+
+#[test]
+fn a_business_key_has_the_same_queue_in_a_copy_with_other_broker_groups() {
+    let keys = || (0..100_u32).map(|number| machine::hash::hash128(&number.to_be_bytes()));
+    for keyed_queues in [0, 2] {
+        let queues = [&[1][..], &[1, 2], &[1, 2, 3]].map(|groups| {
+            let mut meta = Meta::with_groups(groups);
+            meta.act(MetaAction::RaiseFeatureLevel(machine::features::FeatureLevel::KEYS_IN_PLACE));
+            meta.act(mirror());
+            meta.act(copy(original("orders", 5, 2)));
+            let settings = TopicSettings { dedup_property: Some("order".into()), ..TopicSettings::default() };
+            meta.act(MetaAction::UpdateTopic { name: "orders".into(), kind: None, queues: None, settings });
+            meta.act(copy(Original { keyed_queues, ..original("orders", 5, 5) }));
+            meta.reopened();
+            let topic = &meta.machine.catalog().topics["orders"];
+            assert_eq!(topic.mapping.keyed, keyed_queues);
+            keys().map(|key| topic.queue_of_key(key, 5)).collect::<Vec<_>>()
+        });
+        assert!(queues.iter().all(|it| *it == queues[0]), "{keyed_queues}: {queues:?}");
+    }
+}
