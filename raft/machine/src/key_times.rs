@@ -1,5 +1,6 @@
 //! For how long a message holds its business key.
 
+use serde::{Deserialize, Serialize};
 use store::tables::waiting::business_key::BusinessKey;
 
 use crate::catalog::Topic;
@@ -7,7 +8,7 @@ use crate::limits::DEDUP_WINDOW_MS;
 
 /// The times for which an earlier message with the same business key counts. They must be those of the moment at which the keys are
 /// compared: a send, or the commit of a transaction. Older times would drop a message as the repeat of one that has expired since.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyTimes {
     /// See [`BusinessKey::window_ms`].
     pub window_ms: u64,

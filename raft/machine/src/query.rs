@@ -19,7 +19,7 @@ use store::tables::queues::consume_queue::Entry;
 use crate::catalog::StartFrom;
 use crate::mirrors::handover::{DeadLetterCount, DelayedPage, HandoverQuery, QueueOwed, Taken};
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
-use crate::request::{MessageLocation, Published, QueueState};
+use crate::request::{KeyTimes, MessageLocation, Published, QueueState};
 use crate::tier::{PackObject, TierGroup};
 
 pub use deliveries::{
@@ -257,6 +257,10 @@ pub enum Query {
         queues: u32,
         /// Message ids, each with its deduplication window: see [`crate::request::PublishOptions`].
         ids: Vec<(u128, Option<u64>)>,
+        /// The business keys among them that count only by the rules for a send here. A caller must name a key if it drops a message
+        /// because of the answer. Older nodes ignore this.
+        #[serde(default)]
+        held: Vec<(u128, KeyTimes)>,
     },
     /// Makes the leader propose nothing for a while. The answer is an [`Answer::Offset`]: the index of its last entry, which is
     /// committed. Needs [`crate::features::FeatureLevel::BACKUP_CUT`].

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machine::catalog::Catalog;
-use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::query::{Answer, Query};
 use machine::request::RequestError;
@@ -400,16 +399,11 @@ fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<A
             let unsettled = |consumer| replica.broker().unacked_before(topic, generation, consumer);
             Ok(Answer::Unsettled(consumers.into_iter().map(unsettled).collect()))
         }
-        Query::Known { topic, generation, queues, ids } => {
+        Query::Known { topic, generation, queues, ids, held } => {
             let replica = group.replica();
             let machine = replica.broker();
-            // Only the lookup after a spread has a generation. The others just choose the broker group whose command decides.
-            let drops = generation > 0 && catalog.feature_level >= FeatureLevel::KEY_LIVES;
-            let known = |&(id, window_ms)| machine.known_message(topic, id, window_ms, clock::now_ms());
-            let answers = || match drops {
-                true => machine.known_and_living(topic, &ids, clock::now_ms()),
-                false => ids.iter().map(known).collect(),
-            };
+            let answers =
+                || machine.known_messages(topic, &ids, &held.into_iter().collect(), clock::now_ms());
             let is_fenced =
                 machine.spread_generation(topic) >= generation && machine.fenced_queues(topic) >= queues;
             Ok(Answer::Known(is_fenced.then(answers)))

@@ -123,7 +123,8 @@ impl<'a> Messages<'a> {
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
-        Box::pin(async move { self.find_known((group, Source::Replica), (topic, 0), ids, deadline).await })
+        let question = Query::Known { topic, generation: 0, queues: 0, ids, held: Vec::new() };
+        Box::pin(async move { self.find_known(group, Source::Replica, question, deadline).await })
     }
 
     /// As [`Messages::known`] at the leader. Until `until_ms` the broker group then stores no message that was routed among fewer
@@ -143,7 +144,7 @@ impl<'a> Messages<'a> {
         Box::pin(async move {
             let queues =
                 if self.router.knows(FeatureLevel::GROWTH_FENCES) { topic.queues.len() as u32 } else { 0 };
-            let question = Query::Known { topic: topic.id, generation: 0, queues, ids };
+            let question = Query::Known { topic: topic.id, generation: 0, queues, ids, held: Vec::new() };
             loop {
                 let (known, _): (Option<Vec<Option<KnownMessage>>>, _) = self
                     .requests
@@ -300,15 +301,14 @@ impl<'a> Messages<'a> {
         by_group.retain(|_, places| !places.is_empty());
         let sent: &[Publish] = messages;
         let asked = by_group.into_iter().map(|(group, places)| async move {
-            let ids = places.iter().flat_map(|at| sent[*at].living_lookup_keys(clock::now_ms()));
-            let known = self
-                .find_known(
-                    (group, Source::Leader),
-                    (topic.id, topic.mapping.generation),
-                    ids.collect(),
-                    deadline,
-                )
-                .await;
+            let question = Query::Known {
+                topic: topic.id,
+                generation: topic.mapping.generation,
+                queues: 0,
+                ids: places.iter().flat_map(|at| sent[*at].lookup_keys()).collect(),
+                held: places.iter().filter_map(|at| sent[*at].held_key()).collect(),
+            };
+            let known = self.find_known(group, Source::Leader, question, deadline).await;
             (group, places, known)
         });
         for (group, places, known) in futures::future::join_all(asked).await {
@@ -325,15 +325,14 @@ impl<'a> Messages<'a> {
         }
     }
 
-    /// Finds messages by their ids in a broker group, once it rejects messages from before this generation of the mapping.
+    /// Asks a [`Query::Known`] until the broker group rejects messages from before its generation of the mapping.
     async fn find_known(
         &self,
-        (group, source): (RaftGroupId, Source),
-        (topic, generation): (TopicId, u32),
-        ids: Vec<(u128, Option<u64>)>,
+        group: RaftGroupId,
+        source: Source,
+        question: Query,
         deadline: Instant,
     ) -> Result<Vec<Option<KnownMessage>>, RequestError> {
-        let question = Query::Known { topic, generation, queues: 0, ids };
         loop {
             let (known, _): (Option<Vec<Option<KnownMessage>>>, _) =
                 self.requests.ask_records(group, question.clone(), source, deadline, deadline).await?;

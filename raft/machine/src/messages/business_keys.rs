@@ -1,6 +1,8 @@
 //! Deduplication by a property. A key is taken only by a message that is in its queue, or will get there by itself. So a half
 //! message takes its key at the commit, and a recalled or deleted message frees its key. Everything else knows a message by its id.
 
+use std::collections::BTreeMap;
+
 use store::tables::TableStore;
 
 use crate::Machine;
@@ -8,16 +10,22 @@ use crate::hash::hash128;
 use crate::limits::DEDUP_WINDOW_MS;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::query::KnownMessage;
-use crate::request::{BusinessKey, KeyTimes, MessageLocation, Publish, Published};
+use crate::request::{BusinessKey, KeyTimes, MessageLocation, Published};
 
 impl<T: TableStore> Machine<T> {
     /// The message that has taken a key, as the answer to a repeat of it.
     pub(crate) fn holder_of(&self, topic: TopicId, key: BusinessKey) -> Option<Published> {
+        self.holder_at(topic, key, 0)
+    }
+
+    /// As [`Machine::holder_of`] at a later time. The log time of an idle broker group stands still.
+    fn holder_at(&self, topic: TopicId, key: BusinessKey, now_ms: u64) -> Option<Published> {
+        let now_ms = now_ms.max(self.progress.log_time_ms());
         // After a damaged frame a salvage skips deletions, which would have freed keys.
         if !self.are_offsets_exact() {
             return None;
         }
-        let taken = self.taken_in_window(topic, key)?;
+        let taken = self.taken_in_window(topic, key, now_ms)?;
         // The entry with the offset is as old as the message in its queue.
         let queued_id = match taken.place {
             MessageLocation::Queued(_) => key.hash,
@@ -27,7 +35,7 @@ impl<T: TableStore> Machine<T> {
             // The message still waits, so its life has not begun.
             return Some(taken);
         }
-        let holder = self.known(topic, queued_id, oldest_age_ms(key, self.progress.log_time_ms()), 0)?;
+        let holder = self.known(topic, queued_id, oldest_age_ms(key, now_ms), now_ms)?;
         // A deleted message may never have been read. A second delivery is better than none.
         let (first, end) = self.queues.bounds(holder.queue);
         holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
@@ -35,35 +43,30 @@ impl<T: TableStore> Machine<T> {
 
     /// The entry of a key within its window. A step back of the log time makes all earlier messages look new, also those whose window
     /// or life had ended, so only later ones count. A key without a life is for older nodes, which must get the same result.
-    fn taken_in_window(&self, topic: TopicId, key: BusinessKey) -> Option<Published> {
+    fn taken_in_window(&self, topic: TopicId, key: BusinessKey, now_ms: u64) -> Option<Published> {
         let oldest_ms = match key.life_ms {
             0 => (key.window_ms < DEDUP_WINDOW_MS).then_some(key.window_ms),
             _ => {
                 let after_step_ms = self.progress.set_backs.last_ms() + 1;
-                Some(key.window_ms.min(self.progress.log_time_ms().checked_sub(after_step_ms)?))
+                Some(key.window_ms.min(now_ms.checked_sub(after_step_ms)?))
             }
         };
-        self.known(topic, key.hash, oldest_ms, 0)
+        self.known(topic, key.hash, oldest_ms, now_ms)
     }
 
-    /// The answers to [`Publish::living_lookup_keys`] of several messages. The caller drops a message because of them, so a business key
-    /// must also be held by the rules for a send here.
-    pub fn known_and_living(
+    /// The answers to a [`crate::query::Query::Known`] at `now_ms`.
+    pub fn known_messages(
         &self,
         topic: TopicId,
-        keys: &[(u128, Option<u64>)],
+        ids: &[(u128, Option<u64>)],
+        held: &BTreeMap<u128, KeyTimes>,
         now_ms: u64,
     ) -> Vec<Option<KnownMessage>> {
-        let answer = |(at, &(id, window_ms)): (usize, &(u128, Option<u64>))| {
-            // The last key of a message is its business key, or else its id again.
-            let place = at % Publish::LOOKUP_KEYS;
-            let is_id = place + 1 < Publish::LOOKUP_KEYS || keys[at - place].0 == id;
-            let times =
-                KeyTimes { window_ms: window_ms.unwrap_or(DEDUP_WINDOW_MS), life_ms: 0, expired_ms: 0 };
-            self.known_message(topic, id, window_ms, now_ms)
-                .filter(|_| is_id || self.holder_of(topic, times.key(id)).is_some())
-        };
-        keys.iter().enumerate().map(answer).collect()
+        let is_held =
+            |id| held.get(&id).is_none_or(|times| self.holder_at(topic, times.key(id), now_ms).is_some());
+        let answer =
+            |&(id, window_ms)| self.known_message(topic, id, window_ms, now_ms).filter(|_| is_held(id));
+        ids.iter().map(answer).collect()
     }
 
     /// Notes the offset of the delayed message with this number, if it still holds its key. The key's own entry does not change,
@@ -99,7 +102,7 @@ fn release_id(number: u64) -> u128 {
 }
 
 /// The highest age in its queue at which a message has not expired at `now_ms`. `None` if only the window applies.
-pub(super) fn oldest_age_ms(key: BusinessKey, now_ms: u64) -> Option<u64> {
+fn oldest_age_ms(key: BusinessKey, now_ms: u64) -> Option<u64> {
     let since_expiry_ms =
         (key.expired_ms != 0).then(|| now_ms.saturating_sub(key.expired_ms).saturating_sub(1));
     key.life_ms.checked_sub(1).into_iter().chain(since_expiry_ms).min()

@@ -19,7 +19,7 @@ use crate::hash::{born_ms, mix};
 use crate::limits::{DEDUP_BORN_APART_MS, DEDUP_IDS_AGED_AT_ONCE, DEDUP_IDS_MAX};
 use crate::names::{QueueKey, TopicId};
 use crate::query::KnownMessage;
-use crate::request::{MessageLocation, Publish};
+use crate::request::{BusinessKey, KeyTimes, MessageLocation, Publish};
 
 /// For how long a broker group recognizes a repeated send, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,13 +190,10 @@ impl Publish {
         ]
     }
 
-    /// As [`Publish::lookup_keys`], for a caller that drops the message without a command. An expired message must not count, and
-    /// the answer has no age, so the life of the business key counts from the send.
-    pub fn living_lookup_keys(&self, now_ms: u64) -> [(u128, Option<u64>); Publish::LOOKUP_KEYS] {
-        let [by_id, by_variant, (key, window_ms)] = self.lookup_keys();
-        let oldest_age_ms =
-            self.options.business_key.and_then(|key| super::business_keys::oldest_age_ms(key, now_ms));
-        [by_id, by_variant, (key, oldest_age_ms.into_iter().chain(window_ms).min())]
+    /// Its entry for `held` in a [`crate::query::Query::Known`].
+    pub fn held_key(&self) -> Option<(u128, KeyTimes)> {
+        let BusinessKey { hash, window_ms, life_ms, expired_ms } = self.options.business_key?;
+        Some((hash, KeyTimes { window_ms, life_ms, expired_ms }))
     }
 
     /// The message that this one repeats, among the answers to [`Publish::lookup_keys`].

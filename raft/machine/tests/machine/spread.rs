@@ -150,15 +150,34 @@ fn no_other_broker_group_is_told_of_a_key_after_a_step_back_or_a_trim() {
         assert_eq!(broker.send(&keyed), Ok(false));
         // The same id without a key, and another id with the key.
         let repeats = [publish(0, 1, 5, 1), Publish { dedup: 3, ..keyed }];
-        let keys: Vec<_> = repeats.iter().flat_map(|it| it.living_lookup_keys(0)).collect();
+        let keys: Vec<_> = repeats.iter().flat_map(Publish::lookup_keys).collect();
+        let held = repeats.iter().filter_map(Publish::held_key).collect();
         let found = |broker: &Broker| -> Vec<bool> {
-            broker.0.machine.known_and_living(TOPIC, &keys, 0).iter().map(Option::is_some).collect()
+            broker.0.machine.known_messages(TOPIC, &keys, &held, 0).iter().map(Option::is_some).collect()
         };
         assert_eq!(found(&broker), [true, false, true, false, false, true]);
         broker.0.now_ms -= back_ms;
         broker.one(command);
         assert_eq!(found(&broker), [true, false, true, false, false, false], "{back_ms} ms back");
     }
+}
+
+#[test]
+fn another_broker_group_is_told_of_a_key_by_the_time_of_the_answer() {
+    let mut broker = Broker::new();
+    let mut keyed = publish(0, 1, 5, 0);
+    keyed.options.business_key = Some(BusinessKey::within(2, DEDUP_WINDOW_MS));
+    assert_eq!(broker.send(&keyed), Ok(false));
+    let sent_ms = broker.0.now_ms;
+    let is_known = |life_ms, expired_ms, age_ms| {
+        let held =
+            [(2, machine::request::KeyTimes { window_ms: DEDUP_WINDOW_MS, life_ms, expired_ms })].into();
+        broker.0.machine.known_messages(TOPIC, &[(2, None)], &held, sent_ms + age_ms)[0].is_some()
+    };
+    // The log time stands still.
+    assert_eq!([99, 100].map(|age_ms| is_known(100, 0, age_ms)), [true, false]);
+    // However long the question has waited for a leader.
+    assert_eq!([sent_ms - 1, sent_ms].map(|expired_ms| is_known(0, expired_ms, 60_000)), [true, false]);
 }
 
 #[test]
