@@ -147,6 +147,7 @@ fn message(queue: u32, offset: u64) -> MirroredMessage {
     MirroredMessage {
         offset,
         dedup,
+        business_key: 0,
         content: 0,
         other_content: 0,
         tag_hash: 0,

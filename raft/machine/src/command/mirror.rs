@@ -28,7 +28,13 @@ impl MirrorAppend {
     /// Leaves out the fields that the nodes of a cluster at this level may not know.
     pub fn within(mut self, level: FeatureLevel) -> MirrorAppend {
         if level < FeatureLevel::EXACT_REPEATS {
-            self.messages.iter_mut().for_each(|message| (message.content, message.other_content) = (0, 0));
+            for message in &mut self.messages {
+                (message.content, message.other_content) = (0, 0);
+                // Older nodes know a message by only one of the two.
+                if message.business_key != 0 {
+                    message.dedup = std::mem::take(&mut message.business_key);
+                }
+            }
         }
         self
     }
@@ -38,6 +44,8 @@ impl MirrorAppend {
 const HAS_CONTENT: u8 = 4;
 /// In the same byte: the second hash of its content follows the first.
 const HAS_OTHER_CONTENT: u8 = 8;
+/// In the same byte: its business key follows those hashes.
+const HAS_BUSINESS_KEY: u8 = 16;
 
 /// A message of another cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +54,8 @@ pub struct MirroredMessage {
     pub offset: u64,
     /// The message id as 128 bits, for deduplication after the promotion; 0 for none.
     pub dedup: u128,
+    /// The hash of the business key that it takes; 0 for none.
+    pub business_key: u128,
     /// See [`crate::request::PublishOptions::content`].
     pub content: u32,
     /// See [`crate::request::PublishOptions::other_content`].
@@ -88,6 +98,7 @@ pub(super) fn encode_append(kind: Kind, head: &[u8], queue: QueueKey, append: &M
         put_varint(&mut out, message.key_hashes.len() as u64);
         message.key_hashes.iter().for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
         let kind = message.compacted.map_or(0, |key| 1 + u8::from(key.deletes));
+        let kind = if message.business_key == 0 { kind } else { kind | HAS_BUSINESS_KEY };
         let contents = [(message.content, HAS_CONTENT), (message.other_content, HAS_OTHER_CONTENT)];
         let contents = contents.into_iter().filter(|(content, _)| *content != 0);
         out.push(contents.clone().fold(kind, |flags, (_, flag)| flags | flag));
@@ -95,6 +106,9 @@ pub(super) fn encode_append(kind: Kind, head: &[u8], queue: QueueKey, append: &M
             out.extend_from_slice(&key.hash.to_le_bytes());
         }
         contents.for_each(|(content, _)| out.extend_from_slice(&content.to_le_bytes()));
+        if message.business_key != 0 {
+            out.extend_from_slice(&message.business_key.to_le_bytes());
+        }
         put_varint(&mut out, message.record.len() as u64);
     }
     append.messages.iter().for_each(|message| out.extend_from_slice(&message.record));
@@ -172,17 +186,19 @@ pub(super) fn append(reader: &mut Reader<'_>, body: &Bytes, start: usize, end: u
         let keys = reader.varint()?;
         let key_hashes = (0..keys).map(|_| reader.u64()).collect::<Option<_>>()?;
         let flags = reader.u8()?;
-        let compacted = match flags & !(HAS_CONTENT | HAS_OTHER_CONTENT) {
+        let compacted = match flags & !(HAS_CONTENT | HAS_OTHER_CONTENT | HAS_BUSINESS_KEY) {
             0 => None,
             kind @ (1 | 2) => Some(CompactedKey { hash: reader.u128()?, deletes: kind == 2 }),
             _ => return None,
         };
         let content = if flags & HAS_CONTENT == 0 { 0 } else { reader.u32()? };
         let other_content = if flags & HAS_OTHER_CONTENT == 0 { 0 } else { reader.u32()? };
+        let business_key = if flags & HAS_BUSINESS_KEY == 0 { 0 } else { reader.u128()? };
         lengths.push(usize::try_from(reader.varint()?).ok()?);
         messages.push(MirroredMessage {
             offset,
             dedup,
+            business_key,
             content,
             other_content,
             tag_hash,
@@ -233,6 +249,7 @@ mod tests {
         let message = |offset, key_hashes: Vec<u64>, compacted, record| MirroredMessage {
             offset,
             dedup: 2,
+            business_key: 0,
             content: offset as u32 % 2,
             other_content: 0,
             tag_hash: 3,
@@ -251,6 +268,13 @@ mod tests {
         assert_eq!(hex(&bytes), expected);
         let records_at = (bytes.len() - 3) as u32;
         assert_eq!(decode(&bytes), Ok(Command::MirrorAppend { queue, append, records_at }));
+        let keyed = MirroredMessage { business_key: 6, content: 1, ..message(0, vec![], None, b"") };
+        let keyed = MirrorAppend { expected: 0, end: 1, messages: vec![keyed] };
+        let with_key = encode_mirror_append(queue, &keyed);
+        assert!(hex(&with_key).ends_with(&format!("1401000000{:0<32}00", "06")));
+        assert!(matches!(decode(&with_key), Ok(Command::MirrorAppend { append, .. }) if append == keyed));
+        let older = keyed.within(FeatureLevel::WORK_QUEUES).messages.remove(0);
+        assert_eq!((older.dedup, older.business_key, older.content), (6, 0, 0));
         for end in 5..bytes.len() {
             // The length in the header is right, and the payload is cut.
             let mut cut = bytes[..end].to_vec();

@@ -132,8 +132,10 @@ impl<T: TableStore> Machine<T> {
         let place = match due {
             Some(Due { due_ms, id, timer_key }) if due_ms > log_time_ms => {
                 let key = TimerKey { due_ms, number: position.0 };
-                let business_key = (message.dedup != id && timer_key == 0)
-                    .then_some(BusinessKey::within(message.dedup, DEDUP_WINDOW_MS));
+                // See [`MirrorAppend::within`].
+                let hash = if message.business_key == 0 { message.dedup } else { message.business_key };
+                let business_key =
+                    (hash != id && timer_key == 0).then_some(BusinessKey::within(hash, DEDUP_WINDOW_MS));
                 let message = Pending { queue: queue.numbers(), entry, id };
                 self.wait_until(TimerRow { key, message, business_key, timer_key });
                 MessageLocation::Waiting(key.number)
@@ -156,6 +158,9 @@ impl<T: TableStore> Machine<T> {
                 place,
                 due.map(|due| due.due_ms),
             );
+        }
+        if message.business_key != 0 {
+            self.take_key(BusinessKey::within(message.business_key, DEDUP_WINDOW_MS), queue, place);
         }
         if !message.key_hashes.is_empty() {
             self.index_keys(&message.key_hashes, queue, place, due.map(|due| due.due_ms));

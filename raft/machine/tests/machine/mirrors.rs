@@ -51,6 +51,7 @@ impl Target {
         let messages = offsets.iter().map(|offset| MirroredMessage {
             offset: *offset,
             dedup: u128::from(*offset) + 1000,
+            business_key: 0,
             content: 0,
             other_content: 0,
             tag_hash: 0,
@@ -172,6 +173,7 @@ fn a_compacted_copy_knows_the_newest_value_of_each_key() {
     let messages = [(3, false), (5, true)].map(|(offset, deletes)| MirroredMessage {
         offset,
         dedup: 0,
+        business_key: 0,
         content: 0,
         other_content: 0,
         tag_hash: 0,

@@ -103,6 +103,7 @@ fn after_a_promotion_only_the_content_of_a_copied_message_repeats_it() {
     let copied = |(offset, dedup, content)| MirroredMessage {
         offset,
         dedup,
+        business_key: 0,
         content,
         other_content: if dedup == 4 { 7 } else { 0 },
         tag_hash: 0,

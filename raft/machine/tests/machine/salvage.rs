@@ -36,6 +36,7 @@ fn of_source(offsets: Range<u64>) -> MirrorAppend {
     let message = |offset: u64| MirroredMessage {
         offset,
         dedup: u128::from(offset) + 100,
+        business_key: 0,
         content: 1,
         other_content: 0,
         tag_hash: 0,

@@ -346,6 +346,7 @@ mod tests {
         MirroredMessage {
             offset,
             dedup: 0,
+            business_key: 0,
             content: 0,
             other_content: 0,
             tag_hash: 0,

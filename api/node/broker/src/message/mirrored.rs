@@ -37,11 +37,11 @@ pub fn mirrored(
     // producer's time, or 0.
     let window_ms = settings.dedup_window_ms.map_or(DEDUP_WINDOW_MS, |own_ms| own_ms.min(DEDUP_WINDOW_MS));
     let holds_key = message.born_ms == 0 || now_ms.saturating_sub(message.born_ms) <= window_ms;
-    let business_key = business_key_of(&message, settings).filter(|_| holds_key);
-    let contents = if business_key.is_some() { Contents::default() } else { Contents::of(&message, None) };
+    let contents = Contents::of(&message, None);
     Ok(MirroredMessage {
         offset,
-        dedup: business_key.unwrap_or_else(|| dedup_key(&message.message_id)),
+        dedup: dedup_key(&message.message_id),
+        business_key: business_key_of(&message, settings).filter(|_| holds_key).unwrap_or(0),
         content: contents.by_time,
         other_content: contents.by_delay,
         tag_hash: hash(&message.tag),
@@ -84,16 +84,15 @@ mod tests {
         let compacted = TopicSettings { compact: Some(true), ..TopicSettings::default() };
         for settings in [TopicSettings::default(), with("order"), with(KEYS), with("none"), compacted] {
             let topic = Topic { settings: settings.clone(), ..topic() };
+            let id = dedup_key(&sent().record.message_id);
+            // At the first level, a send has its business key in place of its id.
             let sent = publish(sent(), &topic, Accepting::default());
             let copied = mirrored(9, sent.record.clone(), &settings, clock::now_ms()).unwrap();
             let expected = MirroredMessage {
                 offset: 9,
-                dedup: sent.dedup,
-                content: if business_key_of(&self::sent().record, &settings).is_some() {
-                    0
-                } else {
-                    Contents::of(&self::sent().record, None).by_time
-                },
+                dedup: id,
+                business_key: if sent.dedup == id { 0 } else { sent.dedup },
+                content: Contents::of(&self::sent().record, None).by_time,
                 other_content: 0,
                 tag_hash: sent.tag_hash,
                 order_hash: sent.order_hash,
@@ -114,10 +113,11 @@ mod tests {
                 dedup_window_ms,
                 ..TopicSettings::default()
             };
-            let after =
-                |age_ms| mirrored(0, record.encode(), &settings, record.born_ms + age_ms).unwrap().dedup;
+            let after = |age_ms| {
+                mirrored(0, record.encode(), &settings, record.born_ms + age_ms).unwrap().business_key
+            };
             assert_eq!(Some(after(window_ms)), business_key_of(&record, &settings));
-            assert_eq!(after(window_ms + 1), dedup_key(&record.message_id));
+            assert_eq!(after(window_ms + 1), 0);
         }
     }
 }

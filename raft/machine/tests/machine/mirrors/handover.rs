@@ -19,6 +19,7 @@ fn take(offset: u64, due_ms: u64) -> Bytes {
     let message = MirroredMessage {
         offset,
         dedup: id,
+        business_key: 0,
         content: 0,
         other_content: 0,
         tag_hash: 0,
