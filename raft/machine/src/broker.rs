@@ -297,6 +297,7 @@ impl<T: TableStore> Machine<T> {
                 Ok(self.mirror_start(consumer, queue, offset, for_ms))
             }
             Command::MirrorNoCursor { consumer, queue } => Ok(self.mirror_no_cursor(consumer, queue)),
+            Command::MirrorLapsed { queue, below } => Ok(self.mirror_lapsed(queue, below)),
             Command::SealMirrored(topic) => Ok(self.seal_mirrored(topic)),
             Command::MirrorCursor { place, fifo, is_noted } => self.mirror_cursor(&place, fifo, is_noted),
             Command::RaiseFloor(floor) => self.raise_floor(frame, floor),

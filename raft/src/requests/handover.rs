@@ -46,6 +46,10 @@ pub(super) fn answer(group: &Group, query: HandoverQuery) -> Result<Answer, AskE
             let offsets = queues.into_iter().map(|queue| start_in(group, consumer, queue, start));
             Answer::Numbers(offsets.collect::<Result<_, _>>()?)
         }
+        HandoverQuery::Lapsed(queues) => {
+            let offsets = queues.into_iter().map(|(queue, expired_ms)| lapsed_in(group, queue, expired_ms));
+            Answer::Numbers(offsets.collect::<Result<_, _>>()?)
+        }
         HandoverQuery::Lacking(places) => {
             let counts = places.iter().map(|place| group.replica().broker().lacking(place));
             Answer::Numbers(counts.collect::<Result<_, _>>().map_err(failed)?)
@@ -61,6 +65,15 @@ pub(super) fn answer(group: &Group, query: HandoverQuery) -> Result<Answer, AskE
             Answer::Taken(lanes.into_iter().map(|lane| group.replica().broker().taken(lane)).collect())
         }
     })
+}
+
+fn lapsed_in(group: &Group, queue: QueueKey, expired_ms: u64) -> Result<u64, AskError> {
+    let first = group.replica().broker().first_with_key(queue);
+    if expired_ms == 0 {
+        return Ok(first);
+    }
+    Ok(first
+        .max(super::pull::look(group, queue, 0, |view| view.first_stored_at(expired_ms.saturating_add(1)))?))
 }
 
 fn start_in(

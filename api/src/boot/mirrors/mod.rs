@@ -200,6 +200,7 @@ impl MirrorClient for Sources {
             Ok(SourceProgress {
                 cursors: read.cursors.into_iter().map(cursor).collect(),
                 starts: read.starts.into_iter().map(cursor).collect(),
+                lapsed: read.lapsed.into_iter().map(|it| ((it.topic, it.queue), it.next_offset)).collect(),
                 skips: read.skips.into_iter().map(|skip| (skip.group, skip.topic)).collect(),
                 exact: if read.complete { read.groups } else { Vec::new() },
                 refused,

@@ -270,6 +270,39 @@ fn a_promotion_without_its_source_counts_no_copied_message_as_missing() {
 }
 
 #[test]
+fn a_value_counts_after_a_promotion_unless_its_message_has_lapsed_at_the_source() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>());
+    let topics = ["read", "purged", "expired", "raised"];
+    run(&source, "group create g --from first").code(0);
+    for topic in topics {
+        run(&source, &format!("topic create {topic} --queues 1 --dedup-property KEYS --ttl 9m")).code(0);
+        run(&source, &format!("send {topic} --key order-7 --body first")).code(0);
+    }
+    run(&target, &format!("mirror create dr --from {} --topics *", source.endpoint)).code(0);
+    for topic in topics {
+        testkit::until("the copy has the message", || {
+            run(&target, &format!("topic export {topic}")).code == 0
+        });
+        // The copy keeps this value, so only the source knows that a message has expired.
+        run(&target, &format!("topic update {topic} --ttl 2h")).code(0);
+    }
+    run(&source, "receive read --group g --max 1").code(0);
+    run(&source, "topic purge purged --yes").code(0);
+    for topic in ["expired", "raised"] {
+        run(&source, &format!("topic update {topic} --ttl 1ms --yes")).code(0);
+    }
+    run(&source, "topic update raised --ttl 1h").code(0);
+    run(&target, "mirror promote dr --yes").code(0);
+    let is_stored = topics.map(|topic| {
+        run(&target, &format!("send {topic} --key order-7 --body second")).code(0);
+        run(&target, &format!("topic export {topic}")).code(0).out.contains("second")
+    });
+    assert_eq!(is_stored, [false, true, true, true]);
+}
+
+#[test]
 fn a_star_takes_light_queues_along() {
     let (source, _) = Local::start(1, 1);
     let (target, _) = Local::start(1, 1);

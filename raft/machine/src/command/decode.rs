@@ -154,7 +154,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         Kind::MirrorStart | Kind::MirrorNoCursor | Kind::TakeOver => {
             return super::handover::payload(kind, body, start, end);
         }
-        Kind::MirrorAppend | Kind::SealMirrored | Kind::MirrorCursor => {
+        Kind::MirrorAppend | Kind::SealMirrored | Kind::MirrorCursor | Kind::MirrorLapsed => {
             return mirror::payload(kind, body, start, end);
         }
         Kind::Receive => {

@@ -73,6 +73,7 @@ kinds! {
     Abandon = 52,
     KeptStart = 53,
     Recovered = 54,
+    MirrorLapsed = 55,
     TierTopic = 56,
     BeginPack = 57,
     FinishPack = 58,

@@ -122,6 +122,14 @@ pub fn encode_seal_mirrored(topic: TopicId) -> Bytes {
     finish(out)
 }
 
+/// See [`Command::MirrorLapsed`].
+pub fn encode_mirror_lapsed(queue: QueueKey, below: u64) -> Bytes {
+    let mut out = begin(Kind::MirrorLapsed, 20);
+    put_queue(&mut out, queue);
+    put_varint(&mut out, below);
+    finish(out)
+}
+
 /// The command that moves the cursor of a consumer group in a copy to its place at the source. See
 /// [`Command::MirrorCursor`].
 pub fn encode_mirror_cursor(place: &CursorPlace, fifo: bool, level: FeatureLevel) -> Bytes {
@@ -157,6 +165,10 @@ pub(super) fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Opt
         Kind::SealMirrored => {
             let topic = TopicId(reader.varint32()?);
             reader.is_empty().then_some(Command::SealMirrored(topic))
+        }
+        Kind::MirrorLapsed => {
+            let command = Command::MirrorLapsed { queue: queue(&mut reader)?, below: reader.varint()? };
+            reader.is_empty().then_some(command)
         }
         Kind::MirrorCursor => {
             let consumer = ConsumerGroupId(reader.varint32()?);
@@ -289,6 +301,9 @@ mod tests {
         let bytes = encode_seal_mirrored(queue.topic);
         assert_eq!(hex(&bytes), "020000003107");
         assert_eq!(decode(&bytes), Ok(Command::SealMirrored(queue.topic)));
+        let bytes = encode_mirror_lapsed(queue, 300);
+        assert_eq!(hex(&bytes), "05000000370701ac02");
+        assert_eq!(decode(&bytes), Ok(Command::MirrorLapsed { queue, below: 300 }));
         let place = CursorPlace {
             consumer: ConsumerGroupId(9),
             queue,

@@ -56,7 +56,8 @@ pub(crate) use kind::Kind;
 pub use lease_ref::LeaseRef;
 pub use lite::encode_expire_lite;
 pub use mirror::{
-    MirrorAppend, MirroredMessage, encode_mirror_append, encode_mirror_cursor, encode_seal_mirrored,
+    MirrorAppend, MirroredMessage, encode_mirror_append, encode_mirror_cursor, encode_mirror_lapsed,
+    encode_seal_mirrored,
 };
 pub(crate) use publish::NewMessage;
 pub use publish::{PublishCommand, QueuedMessage};
@@ -420,6 +421,15 @@ pub enum Command {
         offset: u64,
         /// See [`crate::catalog::Catalog::copied_for_ms`].
         for_ms: Option<u64>,
+    },
+    /// Notes that messages of a copy have expired or are deleted at the source, so consumer groups may have passed them unread. The copy
+    /// still has them, and counts their ages from their arrival, but their business keys must not count. Needs
+    /// [`crate::features::FeatureLevel::KEY_LIVES`].
+    MirrorLapsed {
+        /// The queue.
+        queue: QueueKey,
+        /// The messages are below this offset. The copy may not have all of them yet.
+        below: u64,
     },
     /// Deletes a cursor that the source does not have. Leaves the same cursors alone as [`Command::MirrorCursor`].
     MirrorNoCursor {

@@ -36,9 +36,14 @@ impl<T: TableStore> Machine<T> {
             return Some(taken);
         }
         let holder = self.known(topic, queued_id, oldest_age_ms(key, now_ms), now_ms)?;
-        // A deleted message may never have been read. A second delivery is better than none.
-        let (first, end) = self.queues.bounds(holder.queue);
-        holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
+        let with_keys = self.first_with_key(holder.queue)..self.queues.bounds(holder.queue).1;
+        holder.offset().is_none_or(|offset| with_keys.contains(&offset.0)).then_some(holder)
+    }
+
+    /// The first offset of a queue whose message can hold a key. The messages before it are deleted, or have lapsed at the source of a
+    /// copy, so they may never have been read. A second delivery is better than none.
+    pub fn first_with_key(&self, queue: QueueKey) -> u64 {
+        self.queues.bounds(queue).0.max(self.mirrored.lapsed(queue))
     }
 
     /// The entry of a key within its window. A step back of the log time makes all earlier messages look new, also those whose window

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use store::planted::{PlantedBug, planted};
 use store::position::LogPosition;
 use store::tables::queues::consume_queue::Entry;
-use store::tables::queues::mirrored::MirroredRow;
+use store::tables::queues::mirrored::{LapsedRow, MirroredRow};
 use store::tables::waiting::pending::Pending;
 use store::tables::waiting::timer::{TimerKey, TimerRow};
 use store::tables::{Batch, RowKind, TableStore};
@@ -29,17 +29,39 @@ pub(crate) const PROMOTED: &str = "the topic was promoted: it takes nothing more
 #[derive(Default)]
 pub(crate) struct MirroredTopics {
     pub(crate) sealed: BTreeMap<TopicId, bool>,
+    /// The highest offset of a [`crate::command::Command::MirrorLapsed`], for each queue that got one.
+    lapsed: BTreeMap<QueueKey, u64>,
 }
 
 impl MirroredTopics {
     pub(crate) fn open(tables: &impl TableStore) -> Result<MirroredTopics, MachineFailure> {
-        let mut sealed = BTreeMap::new();
+        let mut all = MirroredTopics::default();
         each_row(tables, RowKind::Mirrored, |key, value| {
-            let row = MirroredRow::read(key, value)?;
-            sealed.insert(TopicId(row.topic), row.is_sealed);
+            if let Some(LapsedRow { queue: (topic, number), below }) = LapsedRow::read(key, value) {
+                all.lapsed.insert(QueueKey { topic: TopicId(topic), number }, below);
+            } else {
+                let row = MirroredRow::read(key, value)?;
+                all.sealed.insert(TopicId(row.topic), row.is_sealed);
+            }
             Some(())
         })?;
-        Ok(MirroredTopics { sealed })
+        Ok(all)
+    }
+
+    /// See [`crate::command::Command::MirrorLapsed`].
+    pub(crate) fn lapsed(&self, queue: QueueKey) -> u64 {
+        self.lapsed.get(&queue).copied().unwrap_or(0)
+    }
+
+    fn set_lapsed(&mut self, queue: QueueKey, below: u64, batch: &mut Batch) {
+        self.lapsed.insert(queue, below);
+        LapsedRow { queue: queue.numbers(), below }.put(batch);
+    }
+
+    /// The queues of a topic that have such an offset.
+    fn with_lapsed(&self, topic: TopicId) -> Vec<QueueKey> {
+        let at = |number| QueueKey { topic, number };
+        self.lapsed.range(at(0)..=at(u32::MAX)).map(|(queue, _)| *queue).collect()
     }
 
     /// Whether there are none, as in most broker groups.
@@ -66,6 +88,10 @@ impl MirroredTopics {
     pub(crate) fn forget_topic(&mut self, topic: TopicId, batch: &mut Batch) {
         if self.sealed.remove(&topic).is_some() {
             MirroredRow::delete(topic.0, batch);
+            for queue in self.with_lapsed(topic) {
+                self.lapsed.remove(&queue);
+                LapsedRow::delete(queue.numbers(), batch);
+            }
         }
     }
 }
@@ -168,6 +194,18 @@ impl<T: TableStore> Machine<T> {
         position + u64::from(length)
     }
 
+    /// See [`crate::command::Command::MirrorLapsed`].
+    pub(crate) fn mirror_lapsed(&mut self, queue: QueueKey, below: u64) -> Outcome {
+        if let Some(rejected) = self.topic_is_gone(queue.topic) {
+            return rejected;
+        }
+        if !self.is_sealed(queue.topic) && below > self.mirrored.lapsed(queue) {
+            self.mirrored.set(queue.topic, false, self.progress.batch());
+            self.mirrored.set_lapsed(queue, below, self.progress.batch());
+        }
+        Outcome::Done
+    }
+
     /// The copies that are not sealed here.
     pub fn unsealed_copies(&self) -> Vec<TopicId> {
         self.mirrored.written().collect()
@@ -184,6 +222,11 @@ impl<T: TableStore> Machine<T> {
             return rejected;
         }
         self.mirrored.set(topic, true, self.progress.batch());
+        // The offsets that the copy lacks now go to new messages.
+        for queue in self.mirrored.with_lapsed(topic) {
+            let below = self.mirrored.lapsed(queue).min(self.queues.bounds(queue).1);
+            self.mirrored.set_lapsed(queue, below, self.progress.batch());
+        }
         Outcome::Done
     }
 }

@@ -396,3 +396,46 @@ fn refusal(outcome: Outcome) -> String {
         other => panic!("not refused: {other:?}"),
     }
 }
+
+#[test]
+fn a_message_that_has_lapsed_at_the_source_holds_no_key_in_the_copy() {
+    let mut target = Target::new();
+    let copied = |offset: u64| MirroredMessage {
+        offset,
+        dedup: u128::from(offset) + 1000,
+        business_key: u128::from(offset) + 2000,
+        content: 0,
+        other_content: 0,
+        tag_hash: 0,
+        order_hash: 0,
+        key_hashes: Vec::new(),
+        compacted: None,
+        record: Bytes::from_static(b"copied"),
+    };
+    let lapsed = machine::command::encode_mirror_lapsed;
+    // The note can come before the messages. A second queue never gets its messages.
+    let other = QueueKey { number: QUEUE.number + 1, ..QUEUE };
+    for (queue, below) in [(QUEUE, 1), (QUEUE, 0), (other, 9)] {
+        assert_eq!(target.one(lapsed(queue, below)), Outcome::Done);
+    }
+    target.one(encode_mirror_append(
+        QUEUE,
+        &MirrorAppend { expected: 0, end: 2, messages: [0, 1].map(copied).into() },
+    ));
+    target.one(machine::command::encode_seal_mirrored(QUEUE.topic));
+    target.one(lapsed(QUEUE, 2));
+    assert_eq!([QUEUE, other].map(|queue| target.0.machine.first_with_key(queue)), [1, 0]);
+    target.stored(0);
+    let mut is_repeat = |dedup, key| {
+        let business_key = Some(machine::request::BusinessKey::within(key, machine::limits::DEDUP_WINDOW_MS));
+        let options = PublishOptions { business_key, ..PublishOptions::default() };
+        let (group, record) = (RaftGroupId(1), Bytes::from_static(b"sent here"));
+        let sent = Publish { queue: QUEUE, group, dedup, tag_hash: 0, order_hash: 0, options, record };
+        matches!(target.one(encode_publish(&sent)), Outcome::Published(it) if it.duplicate)
+    };
+    assert!(is_repeat(1000, 2000), "the id still counts");
+    assert!(is_repeat(1, 2001), "this message has not lapsed");
+    assert_eq!([is_repeat(2, 2000), is_repeat(3, 2000)], [false, true]);
+    target.one(machine::command::encode_delete_topic(QUEUE.topic));
+    assert_eq!(store::tables::TableStore::last(&target.1, &[0x7c], &[0x7c, 0xff]).unwrap(), None);
+}

@@ -11,7 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom};
-use machine::command::{encode_mirror_cursor, encode_mirror_no_cursor, encode_mirror_start};
+use machine::command::{
+    encode_mirror_cursor, encode_mirror_lapsed, encode_mirror_no_cursor, encode_mirror_start,
+};
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, HandoverQuery, LeftBehind, NO_COPIED_START};
 use machine::mirrors::{Mirror, QueueHistory, matches};
@@ -44,6 +46,8 @@ pub(super) struct Copied {
     cursors: BTreeMap<(ConsumerGroupId, QueueKey), Option<CursorPlace>>,
     /// The start of the consumer group at that time, whether it followed the source, and the offset.
     starts: BTreeMap<(ConsumerGroupId, QueueKey), (StartFrom, bool, u64)>,
+    /// See [`SourceProgress::lapsed`].
+    lapsed: BTreeMap<QueueKey, u64>,
 }
 
 /// A queue whose progress must wait for a comparison.
@@ -116,6 +120,7 @@ impl Queues<'_> {
         };
         let starts_of = if is_whole { self.without_start(is_copied) } else { Vec::new() };
         let progress = self.read(&starts_of).await?;
+        Box::pin(self.note_lapsed(&progress, &mut copied.lapsed)).await?;
         let (mut commands, mut new) = (Vec::new(), Copied::default());
         let floors = self.starts_after_skips(&progress).await?;
         let own = if is_whole { self.own_starts(&progress).await? } else { BTreeMap::new() };
@@ -161,6 +166,31 @@ impl Queues<'_> {
             Withheld::Postponed(why) => Some(Postponed { topic: queue.topic.clone(), why: why.clone() }),
         });
         Ok((progress, postponed.collect()))
+    }
+
+    /// Ends the business keys of the messages that have lapsed at the source. This must precede the cursors and starts that pass those
+    /// messages. It ends no message, so it needs no comparison with the source.
+    async fn note_lapsed(
+        &self,
+        progress: &SourceProgress,
+        noted: &mut BTreeMap<QueueKey, u64>,
+    ) -> Result<(), String> {
+        let below = |(key, source): &(QueueKey, SourceQueue)| {
+            let below = *progress.lapsed.get(&(source.topic.clone(), source.queue))?;
+            (noted.get(key) != Some(&below)).then_some((*key, below))
+        };
+        let new: Vec<_> = self.with_keys().filter_map(below).collect();
+        self.submit(new.iter().map(|(queue, below)| encode_mirror_lapsed(*queue, *below)).collect()).await?;
+        noted.extend(new);
+        Ok(())
+    }
+
+    /// The queues that need [`SourceProgress::lapsed`].
+    fn with_keys(&self) -> impl Iterator<Item = &(QueueKey, SourceQueue)> {
+        self.queues.iter().filter(|(_, source)| {
+            self.catalog.feature_level >= FeatureLevel::KEY_LIVES
+                && self.catalog.topics[&source.topic].settings.dedup_property.is_some()
+        })
     }
 
     /// A broker group ignores the cursors of a topic until it knows that the topic is a copy. A subscription to an empty topic must
@@ -340,7 +370,7 @@ impl Queues<'_> {
 
     /// Reads the progress at the source.
     pub async fn read(&self, starts_of: &[String]) -> Result<SourceProgress, String> {
-        if self.mirror.link.groups.is_empty() {
+        if self.mirror.link.groups.is_empty() && self.with_keys().next().is_none() {
             return Ok(SourceProgress::default());
         }
         let wanted: Vec<_> = self.queues.iter().map(|(_, wanted)| wanted.clone()).collect();

@@ -32,9 +32,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use machine::MirrorAction;
-use machine::catalog::Catalog;
+use machine::catalog::{Catalog, Topic};
 use machine::features::FeatureLevel;
-use machine::handover::LeftBehind;
+use machine::handover::{HandoverQuery, LeftBehind};
 use machine::mirrors::{Copied, Mirror, NewMirror};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{CursorPlace, Query, QueuePlace};
@@ -127,6 +127,24 @@ impl<'a> Mirrors<'a> {
             }
             Ok(cursors)
         })
+    }
+
+    /// For queues of a broker group, each with its topic: the offset below which its messages have expired or are deleted.
+    ///
+    /// # Errors
+    /// As [`Mirrors::ends`].
+    pub fn lapsed(
+        self,
+        group: RaftGroupId,
+        queues: &[(QueueKey, &Topic)],
+        deadline: Instant,
+    ) -> Reply<'a, Vec<u64>> {
+        let expired_ms = |topic: &Topic| {
+            let ttl_ms = topic.settings.ttl_ms.filter(|ms| *ms != 0);
+            ttl_ms.map_or(0, |ms| crate::clock::now_ms().saturating_sub(ms)).max(topic.mapping.expired_ms)
+        };
+        let asked = queues.iter().map(|(queue, topic)| (*queue, expired_ms(topic))).collect();
+        self.ask_each(group, asked, HandoverQuery::Lapsed, deadline)
     }
 
     /// Sets how this node reads other clusters. Without it, the node copies nothing. Only the first call has an effect.

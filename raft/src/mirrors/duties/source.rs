@@ -204,6 +204,8 @@ pub struct SourceProgress {
     pub cursors: Vec<SourceCursor>,
     /// Where consumer groups start without a cursor.
     pub starts: Vec<SourceCursor>,
+    /// By topic and queue: the offset below which the messages have expired or are deleted, if there are any.
+    pub lapsed: BTreeMap<(String, u32), u64>,
     /// The names of a consumer group and a topic, if the source keeps messages before the start of that consumer group.
     pub skips: BTreeSet<(String, String)>,
     /// Consumer groups that are known to have no other cursors in the queues, and whose cursors name only existing messages.

@@ -63,12 +63,16 @@ pub(crate) async fn cursors(
     let whole = catalog.feature_level >= FeatureLevel::WHOLE_CURSORS && found.iter().flatten().all(is_whole);
     let subscribed = found.iter().flatten().flatten().map(|it| (it.consumer, it.queue.topic)).collect();
     let skips = Box::pin(keeping::skips(broker, &catalog, &selected, &subscribed, deadline)).await?;
-    let mut starts = Vec::new();
+    let (mut starts, mut lapsed) = (Vec::new(), Vec::new());
     for ((group, queues), answer) in groups.iter().zip(&found) {
         if answer.is_ok() {
             let queues: Vec<QueueKey> = queues.iter().map(|(_, queue)| *queue).collect();
             let asked = selected.starts(broker, &request.starts_of, &skips, (*group, &queues), deadline);
             starts.append(&mut asked.await?);
+            // It comes last, so that it includes every expired message that a cursor or a start has passed.
+            if catalog.feature_level >= FeatureLevel::KEY_LIVES {
+                lapsed.append(&mut selected.lapsed(broker, (*group, &queues), deadline).await?);
+            }
         }
     }
     let cursors = found.into_iter().flatten().flatten().filter_map(|place| selected.cursor(place));
@@ -79,6 +83,7 @@ pub(crate) async fn cursors(
     Ok(ReadCursorsResponse {
         cursors: cursors.collect(),
         starts,
+        lapsed,
         skips: skips.keys().map(skip).collect(),
         groups: selected.consumers.values().map(|group| group.name.clone()).collect(),
         complete,
@@ -158,6 +163,25 @@ impl Selected<'_> {
             }
         }
         Ok(starts)
+    }
+
+    /// The ends of the expired and deleted messages in these queues of a broker group.
+    async fn lapsed(
+        &self,
+        broker: &Administrator<'_>,
+        (group, queues): (RaftGroupId, &[QueueKey]),
+        deadline: Instant,
+    ) -> Result<Vec<SourceCursor>, Fault> {
+        let queues: Vec<_> = queues.iter().map(|queue| (*queue, self.topics[&queue.topic])).collect();
+        let offsets = broker.node.mirrors().lapsed(group, &queues, deadline).await?;
+        let found = queues.iter().zip(offsets).filter(|(_, offset)| *offset != 0);
+        let cursor = |((queue, topic), next_offset): (&(QueueKey, &Topic), u64)| SourceCursor {
+            topic: topic.name.clone(),
+            queue: queue.number,
+            next_offset,
+            ..SourceCursor::default()
+        };
+        Ok(found.map(cursor).collect())
     }
 
     fn cursor(&self, place: CursorPlace) -> Option<SourceCursor> {

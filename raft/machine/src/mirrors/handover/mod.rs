@@ -48,6 +48,9 @@ pub enum HandoverQuery {
     Delayed(QueueKey, (u64, u64)),
     /// At the source: where a consumer group with this start begins in queues. See also [`NO_CONSUMER`].
     Starts(ConsumerGroupId, StartFrom, Vec<QueueKey>),
+    /// At the source: for each queue, the offset below which its messages are deleted, or were stored up to this log time. Needs
+    /// [`crate::features::FeatureLevel::KEY_LIVES`].
+    Lapsed(Vec<(QueueKey, u64)>),
     /// At the copy: for cursors of the source, how many of their messages are deleted here.
     Lacking(Vec<CursorPlace>),
     /// At the copy: how far queues are taken over.
