@@ -208,8 +208,10 @@ impl Topic {
         let (hash, queues) = ((key >> 64) as u64, &self.queues[..queues as usize]);
         let keyed = self.first(self.mapping.keyed).len().min(queues.len());
         let home = (hash % keyed as u64) as usize;
-        // Only a topic of dead letters has such queues in other broker groups.
-        let mut beside = (home..queues.len()).step_by(keyed).filter(|number| queues[*number] == queues[home]);
+        // A topic of dead letters gets queues in every broker group, and has no copy.
+        let is_apart =
+            |number: &usize| queues[*number] != queues[home] && self.name.starts_with(DEAD_LETTERS_PREFIX);
+        let mut beside = (home..queues.len()).step_by(keyed).filter(|number| !is_apart(number));
         let turn = hash / keyed as u64 % beside.clone().count() as u64;
         beside.nth(turn as usize).unwrap_or(home) as u32
     }

@@ -168,6 +168,8 @@ fn a_business_key_has_the_same_queue_in_a_copy_with_other_broker_groups() {
             meta.act(copy(original("orders", 5, 2)));
             let settings = TopicSettings { dedup_property: Some("order".into()), ..TopicSettings::default() };
             meta.act(MetaAction::UpdateTopic { name: "orders".into(), kind: None, queues: None, settings });
+            // A copy below level 12 gets queues without that number.
+            meta.act(copy(original("orders", 5, 3)));
             meta.act(copy(Original { keyed_queues, ..original("orders", 5, 5) }));
             meta.reopened();
             let topic = &meta.machine.catalog().topics["orders"];
