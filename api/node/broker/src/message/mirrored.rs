@@ -37,11 +37,16 @@ pub fn mirrored(
     // producer's time, or 0.
     let window_ms = settings.dedup_window_ms.map_or(DEDUP_WINDOW_MS, |own_ms| own_ms.min(DEDUP_WINDOW_MS));
     let holds_key = message.born_ms == 0 || now_ms.saturating_sub(message.born_ms) <= window_ms;
-    let contents = Contents::of(&message, None);
+    let business_key = business_key_of(&message, settings).filter(|_| holds_key);
+    let (dedup, business_key, contents) = match business_key {
+        // A repeated transaction that is known by its id gets no transaction id that a copy accepts. By its key, its commit succeeds.
+        Some(key) if message.half => (key, 0, Contents::default()),
+        key => (dedup_key(&message.message_id), key.unwrap_or(0), Contents::of(&message, None)),
+    };
     Ok(MirroredMessage {
         offset,
-        dedup: dedup_key(&message.message_id),
-        business_key: business_key_of(&message, settings).filter(|_| holds_key).unwrap_or(0),
+        dedup,
+        business_key,
         content: contents.by_time,
         other_content: contents.by_delay,
         tag_hash: hash(&message.tag),
@@ -102,6 +107,19 @@ mod tests {
             };
             assert_eq!(copied, expected, "{settings:?}");
         }
+    }
+
+    #[test]
+    fn a_transaction_is_known_only_by_its_key() {
+        let settings = TopicSettings { dedup_property: Some(KEYS.into()), ..TopicSettings::default() };
+        let record = MessageRecord { born_ms: 5_000, ..sent().record };
+        let (id, key) = (dedup_key(&record.message_id), business_key_of(&record, &settings).unwrap());
+        let known_by = |half| {
+            let copied =
+                mirrored(0, MessageRecord { half, ..record.clone() }.encode(), &settings, 5_000).unwrap();
+            (copied.dedup, copied.business_key)
+        };
+        assert_eq!([false, true].map(known_by), [(id, key), (key, 0)]);
     }
 
     #[test]
