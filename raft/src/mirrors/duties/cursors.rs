@@ -188,8 +188,11 @@ impl Queues<'_> {
     /// The queues that need [`SourceProgress::lapsed`].
     fn with_keys(&self) -> impl Iterator<Item = &(QueueKey, SourceQueue)> {
         self.queues.iter().filter(|(_, source)| {
+            // An operator can turn the property of a copy off, and on again after the promotion.
+            let there = self.mirror.followed.topics.get(&source.topic).map(|it| &it.copying);
+            let mut settings = there.into_iter().chain([&self.catalog.topics[&source.topic].settings]);
             self.catalog.feature_level >= FeatureLevel::KEY_LIVES
-                && self.catalog.topics[&source.topic].settings.dedup_property.is_some()
+                && settings.any(|it| it.dedup_property.is_some())
         })
     }
 
