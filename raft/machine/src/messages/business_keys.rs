@@ -18,7 +18,7 @@ impl<T: TableStore> Machine<T> {
         self.holder_at(topic, key, 0)
     }
 
-    /// As [`Machine::holder_of`] at a later time. The log time of an idle broker group stands still.
+    /// As [`Machine::holder_of`] at a later time. The log time of a broker group advances only with its entries.
     fn holder_at(&self, topic: TopicId, key: BusinessKey, now_ms: u64) -> Option<Published> {
         let now_ms = now_ms.max(self.progress.log_time_ms());
         // After a damaged frame a salvage skips deletions, which would have freed keys.

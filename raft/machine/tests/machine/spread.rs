@@ -174,7 +174,7 @@ fn another_broker_group_is_told_of_a_key_by_the_time_of_the_answer() {
             [(2, machine::request::KeyTimes { window_ms: DEDUP_WINDOW_MS, life_ms, expired_ms })].into();
         broker.0.machine.known_messages(TOPIC, &[(2, None)], &held, sent_ms + age_ms)[0].is_some()
     };
-    // The log time stands still.
+    // No entry advances the log time here.
     assert_eq!([99, 100].map(|age_ms| is_known(100, 0, age_ms)), [true, false]);
     // However long the question has waited for a leader.
     assert_eq!([sent_ms - 1, sent_ms].map(|expired_ms| is_known(0, expired_ms, 60_000)), [true, false]);
