@@ -24,6 +24,13 @@ fn a_recovery_names_missed_queues_that_have_only_delayed_messages() {
 }
 
 #[test]
+fn a_recovery_names_missed_queues_that_have_only_open_transactions() {
+    let missed = ["topic update t --queues 4", "send t --body open --count 40 --transaction leave-open"];
+    let plan = plan_after(&["topic create t --queues 1 --type transaction"], &missed);
+    assert!(plan.contains("Missing: the newest queues of t,"), "{plan}");
+}
+
+#[test]
 fn a_recovery_names_a_missed_spread_and_a_missed_change_of_type() {
     let known = [
         "topic create spread --queues 1 --type fifo",

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use machine::catalog::{Catalog, TopicType};
 use machine::features::FeatureLevel;
 use machine::limits::LITE_QUEUES_FROM;
-use machine::names::{NodeId, QueueKey, RaftGroupId};
+use machine::names::{NodeId, QueueKey, RaftGroupId, TopicId};
 use machine::{CatalogIds, MetaAction, MetaCommand, Replica};
 use serde::Serialize;
 use store::commit_log::FrameKind;
@@ -273,11 +273,13 @@ fn replay(
     }
 }
 
-/// The queues of a broker group that have messages, or that delayed messages will enter.
+/// The queues of a broker group that have messages, or that delayed messages or half messages can enter.
 fn queues_with_messages(broker: &Replayed) -> Vec<QueueKey> {
     let broker = broker.replica.broker();
     let filled = broker.queue_usage(None, usize::MAX).into_iter().filter(|usage| usage.messages > 0);
-    filled.map(|usage| usage.queue).chain(broker.timer_counts().keys().copied()).collect()
+    let halves = broker.half_messages().map(|half| half.message.queue);
+    let halves = halves.map(|(topic, number)| QueueKey { topic: TopicId(topic), number });
+    filled.map(|usage| usage.queue).chain(broker.timer_counts().keys().copied()).chain(halves).collect()
 }
 
 /// See [`Gaps::topics_with_unknown_queues`]. The catalog never has the queues of lite topics.
