@@ -8,6 +8,7 @@ mod consuming;
 mod cut_answers;
 mod http_api;
 mod limits;
+mod long_lists;
 mod lookup;
 mod metrics;
 mod newest;

@@ -42,6 +42,7 @@ pub mod code {
     pub const RECALL: i32 = 370;
     pub const ASSIGNMENT: i32 = 400;
     pub const SET_MODE: i32 = 401;
+    pub const LEFT_BEHIND: i32 = 30_000;
     pub const POP: i32 = 200_050;
     pub const ACK: i32 = 200_051;
     pub const CHANGE_LEASE: i32 = 200_053;

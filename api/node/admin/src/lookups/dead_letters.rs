@@ -31,7 +31,7 @@ fn dead_letters_of<'a>(catalog: &'a Catalog, group: &str) -> Result<&'a Topic, F
 /// [`DEAD_LETTERS_BYTES_MAX`], or after [`DEAD_LETTERS_PAGE_MAX`] dead letters have been scanned.
 pub async fn list(
     broker: &Administrator<'_>,
-    request: ListDeadLettersRequest,
+    mut request: ListDeadLettersRequest,
     deadline: Instant,
 ) -> Result<ListDeadLettersResponse, Fault> {
     let catalog = broker.node.catalog();
@@ -41,6 +41,7 @@ pub async fn list(
         0 => DEAD_LETTERS_PAGE_MAX,
         limit => limit.min(DEAD_LETTERS_PAGE_MAX),
     };
+    request.message_ids.sort_unstable();
     let by_record = !request.message_ids.is_empty();
     let mut letters = Vec::new();
     let (mut looked, mut bytes) = (0, 0);
@@ -81,7 +82,7 @@ pub async fn list(
     Ok(ListDeadLettersResponse { dead_letters: letters, cursor, ..Default::default() })
 }
 
-/// Converts a dead letter. `None` if the filters of the request exclude it.
+/// Converts a dead letter. `None` if the filters of the request exclude it. The ids in the request must be sorted.
 fn asked_for(
     request: &ListDeadLettersRequest,
     catalog: &Catalog,
@@ -98,7 +99,7 @@ fn asked_for(
         false => MessageRecord::decode(&letter.record).ok(),
     };
     let message_id = record.as_ref().map(|record| record.message_id.clone()).unwrap_or_default();
-    if !request.message_ids.is_empty() && !request.message_ids.contains(&message_id) {
+    if !request.message_ids.is_empty() && request.message_ids.binary_search(&message_id).is_err() {
         return None;
     }
     let (record, attempts) = match record {

@@ -19,6 +19,7 @@ use raft::limits::MIRROR_UNACKED_AT_ONCE;
 use tokio::time::Instant;
 
 use crate::limits::SOURCE_ELECTION_WAIT_MAX;
+use crate::mirrors::bounds::{check_cursor_queues, check_patterns};
 use crate::mirrors::keeping::{self, Skips};
 use crate::mirrors::source::{by_group, id, resolve};
 
@@ -34,6 +35,8 @@ pub(crate) async fn cursors(
     request: ReadCursorsRequest,
     deadline: Instant,
 ) -> Result<ReadCursorsResponse, Fault> {
+    check_patterns(&request.groups)?;
+    check_cursor_queues(&request.topics)?;
     let id = id(broker, deadline).await?;
     let catalog = broker.node.catalog();
     let consumers = catalog.consumers.values().filter(|group| {
@@ -41,7 +44,10 @@ pub(crate) async fn cursors(
             && broker.access.may(caller, Action::Get, Target::group(&group.name))
     });
     let consumers = consumers.map(|group| (group.id, group)).collect();
-    let (resolved, wanted) = resolve(broker, caller, &catalog, &request.topics);
+    let (resolved, mut wanted) = resolve(broker, caller, &catalog, &request.topics);
+    // Each queue adds the cursors of all consumer groups to the answer, and its leader waits while it lists them.
+    let mut seen = BTreeSet::new();
+    wanted.retain(|it| seen.insert(it.queue));
     let topics = wanted.iter().map(|it| (it.queue.topic, &catalog.topics[&request.topics[it.place.0].topic]));
     let selected = Selected { consumers, topics: topics.collect() };
     let ids: Vec<_> = selected.consumers.keys().copied().collect();
@@ -63,11 +69,12 @@ pub(crate) async fn cursors(
     let whole = catalog.feature_level >= FeatureLevel::WHOLE_CURSORS && found.iter().flatten().all(is_whole);
     let subscribed = found.iter().flatten().flatten().map(|it| (it.consumer, it.queue.topic)).collect();
     let skips = Box::pin(keeping::skips(broker, &catalog, &selected, &subscribed, deadline)).await?;
+    let starts_of: BTreeSet<&String> = request.starts_of.iter().collect();
     let (mut starts, mut lapsed) = (Vec::new(), Vec::new());
     for ((group, queues), answer) in groups.iter().zip(&found) {
         if answer.is_ok() {
             let queues: Vec<QueueKey> = queues.iter().map(|(_, queue)| *queue).collect();
-            let asked = selected.starts(broker, &request.starts_of, &skips, (*group, &queues), deadline);
+            let asked = selected.starts(broker, &starts_of, &skips, (*group, &queues), deadline);
             starts.append(&mut asked.await?);
             // It comes last, so that it includes every expired message that a cursor or a start has passed.
             if catalog.feature_level >= FeatureLevel::KEY_LIVES {
@@ -133,7 +140,7 @@ impl Selected<'_> {
     async fn starts(
         &self,
         broker: &Administrator<'_>,
-        asked: &[String],
+        asked: &BTreeSet<&String>,
         skips: &Skips,
         (group, queues): (RaftGroupId, &[QueueKey]),
         deadline: Instant,

@@ -23,6 +23,7 @@ use proto::admin::{
 use tokio::time::Instant;
 
 use crate::limits::{INVENTORY_LAGS_AT_ONCE, SOURCE_ELECTION_WAIT_MAX};
+use crate::mirrors::bounds::{check_patterns, check_queues};
 use crate::mirrors::source::{id, readable};
 
 /// An inventory while it is taken.
@@ -42,6 +43,8 @@ pub(crate) async fn read(
     request: &ReadInventoryRequest,
     deadline: Instant,
 ) -> Result<ReadInventoryResponse, Fault> {
+    check_patterns(&request.group_patterns)?;
+    check_queues(&request.topics)?;
     let answer =
         ReadInventoryResponse { cluster_id: id(broker, deadline).await?.to_string(), ..Default::default() };
     let deadline = deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX);

@@ -1,6 +1,7 @@
 //! Creates, pauses, promotes, deletes and lists mirrors: copies of other clusters' topics. The modules below serve the mirrors
 //! of other clusters.
 
+mod bounds;
 mod certificates;
 pub(crate) mod cursors;
 pub mod inventory;

@@ -30,6 +30,7 @@ use crate::limits::{
     SOURCE_LOOK_EVERY_MAX, SOURCE_LOOK_EVERY_MIN, SOURCE_QUEUE_MESSAGES_MAX, SOURCE_READS_AT_ONCE,
     SOURCE_TIER_WAIT_MAX, SOURCE_WAIT_MAX,
 };
+use crate::mirrors::bounds::{check_patterns, check_queues};
 use crate::mirrors::keeping;
 use crate::settings::{rate, retry_policy, topic_settings};
 
@@ -49,6 +50,8 @@ pub(crate) async fn describe(
     request: DescribeSourceRequest,
     deadline: Instant,
 ) -> Result<DescribeSourceResponse, Fault> {
+    check_patterns(&request.topics)?;
+    check_patterns(&request.groups)?;
     let id = id(broker, deadline).await?;
     let catalog = match request.topics.is_empty() {
         true => broker.node.catalog(),
@@ -140,6 +143,7 @@ pub(crate) async fn read(
     request: ReadQueuesRequest,
     deadline: Instant,
 ) -> Result<ReadQueuesResponse, Fault> {
+    check_queues(&request.topics)?;
     let cluster_id = id(broker, deadline).await?.to_string();
     let wait = Duration::from_millis(u64::from(request.wait_ms)).min(SOURCE_WAIT_MAX);
     let until = (Instant::now() + wait).min(deadline);

@@ -1,5 +1,6 @@
 //! Progress of consumer groups.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker::access::permission;
@@ -107,14 +108,16 @@ async fn topics_of<'a>(
     read_by(call, group, &all).await
 }
 
-/// The topics with these names. A permission on the consumer group is enough for the topics that it reads. The others need one of
-/// their own.
+/// The topics with these names, each once. A permission on the consumer group is enough for the topics that it reads. The others need
+/// one of their own.
 async fn named_topics<'a>(
     call: &'a Call<'_>,
     group: Option<&ConsumerGroup>,
     named: &[Resource],
 ) -> Result<Vec<&'a Topic>, Fault> {
-    let topics = named.iter().map(|topic| call.topic(Some(topic))).collect::<Result<Vec<_>, _>>()?;
+    let mut topics = named.iter().map(|topic| call.topic(Some(topic))).collect::<Result<Vec<_>, _>>()?;
+    let mut seen = BTreeSet::new();
+    topics.retain(|topic| seen.insert(topic.id));
     let mut hidden = topics.clone();
     hidden.retain(|topic| {
         let may = |action| call.broker.access.may(call.caller, action, Target::topic(&topic.name));

@@ -111,16 +111,22 @@ fn answer(
 
 /// The role of the client, with the catalog's names.
 fn role_of(settings: &Settings, caller: &Caller) -> Result<ClientRole, Fault> {
-    let full = |resource| full_name(resource, &caller.namespace).into_owned();
+    // Each name gets a copy of the namespace, so a long one must be refused at the first name.
+    let full = |resource| {
+        let name = full_name(resource, &caller.namespace).into_owned();
+        check::name::topic(&name).map(|()| name)
+    };
     let kind = ClientType::numbered(settings.client_type() as i32);
     let mut role = ClientRole { kind, ..ClientRole::default() };
     match &settings.pub_sub {
-        Some(PubSub::Publishing(publishing)) => role.topics.extend(publishing.topics.iter().map(full)),
+        Some(PubSub::Publishing(publishing)) => {
+            role.topics = publishing.topics.iter().map(full).collect::<Result<_, _>>()?;
+        }
         Some(PubSub::Subscription(subscription)) => {
             role.group = named(&subscription.group, caller).into_owned();
             check::name::group(&role.group)?;
             for entry in &subscription.subscriptions {
-                role.topics.extend(entry.topic.as_ref().map(full));
+                role.topics.extend(entry.topic.as_ref().map(full).transpose()?);
                 role.filters
                     .insert(named(&entry.topic, caller).into_owned(), expression(entry.expression.clone()));
             }
@@ -152,4 +158,24 @@ fn encode(command: ToClient, caller: &Caller) -> Option<TelemetryCommand> {
         }
     };
     Some(TelemetryCommand { status, command: Some(command) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_namespace_is_refused_before_each_topic_gets_a_copy() {
+        let caller = Caller { namespace: "n".repeat(1_000), ..Caller::default() };
+        let topic = v2::Resource { name: "orders".into(), ..Default::default() };
+        let group = v2::Resource { name: "billing".into(), resource_namespace: "shop".into() };
+        let entry = v2::SubscriptionEntry { topic: Some(topic.clone()), expression: None };
+        let producer = v2::Publishing { topics: vec![topic], ..Default::default() };
+        let consumer =
+            v2::Subscription { group: Some(group), subscriptions: vec![entry], ..Default::default() };
+        for pub_sub in [PubSub::Publishing(producer), PubSub::Subscription(consumer)] {
+            let settings = Settings { pub_sub: Some(pub_sub), ..Settings::default() };
+            assert!(matches!(role_of(&settings, &caller), Err(Fault::IllegalTopic(_))), "{settings:?}");
+        }
+    }
 }

@@ -34,7 +34,7 @@ pub struct Unlocking {
 impl Unlocks {
     /// Notes a request. One with an invalid body unlocks nothing.
     pub fn begin(&self, body: &[u8]) -> Unlocking {
-        let queues = consumers::read::<LockRequest>(body).map(|asked| keys(&asked)).unwrap_or_default();
+        let queues = read(body).map(|asked| keys(&asked)).unwrap_or_default();
         self.0.send_modify(|all| {
             for queue in &queues {
                 *all.entry(queue.clone()).or_default() += 1;
@@ -196,6 +196,8 @@ fn user_name(handler: &Handler, caller: &Caller) -> Option<String> {
 
 fn read(body: &[u8]) -> Result<LockRequest, Refusal> {
     let asked: LockRequest = consumers::read(body)?;
+    // Each queue gets a copy of this name.
+    check_length("consumerGroup", &asked.consumer_group)?;
     check_length("clientId", &asked.client_id)?;
     Ok(asked)
 }

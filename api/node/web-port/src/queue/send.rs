@@ -155,8 +155,9 @@ fn acknowledge_with(fields: &mut MessageFields, receipts: &[String]) -> Result<(
 
 /// The header `traceparent`, if it is valid. The messages keep it, so that their deliveries are in the producer's trace.
 fn trace_context(call: &Call, request: &Request) -> Option<String> {
-    let header = request.headers().get("traceparent").filter(|_| call.caller.trace.is_some())?;
-    header.to_str().ok().map(str::to_owned)
+    let (trace, header) = (call.caller.trace?, request.headers().get("traceparent")?.to_str().ok()?);
+    // A later version can have any length, and each message gets a copy: keep only its known fields.
+    Some(if header.starts_with("00-") { header.to_owned() } else { trace.traceparent() })
 }
 
 fn origin(call: &Call, trace_context: Option<String>) -> Origin {

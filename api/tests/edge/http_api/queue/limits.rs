@@ -14,6 +14,7 @@ use web_port::limits::HTTP_CONNECTIONS_MAX;
 
 use super::super::calls::eventually;
 use super::Scene;
+use crate::edge::support::{receive, system};
 
 /// Longer than a test waits: a poll that ends was ended by the test.
 const LONG_POLL_MS: u64 = 600_000;
@@ -165,4 +166,19 @@ async fn sizes_and_quotas_are_those_of_the_broker() {
         scene.port.ask("POST", "/api/v1/topics/jobs/send", &[("x-mq-client-id", "another")], "x").await;
     assert_eq!(another.status, 200, "each client has its own quota");
     assert_eq!(scene.stored("jobs").await, 2);
+}
+
+#[tokio::test]
+async fn a_message_keeps_only_the_known_fields_of_a_later_traceparent() {
+    let scene = Scene::start().await;
+    let ids = "0123456789abcdef0123456789abcdef-0123456789abcdef";
+    let later = format!("01-{ids}-01-{}", "x".repeat(1_000));
+    for (header, kept) in [(later, format!("00-{ids}-01")), (format!("00-{ids}-03"), format!("00-{ids}-03"))]
+    {
+        let sent =
+            scene.port.ask("POST", "/api/v1/topics/jobs/send", &[("traceparent", &header)], "job").await;
+        assert_eq!(sent.status, 200);
+        let (_, received) = scene.server.client("c1").await.receive(receive("jobs", "workers", 5_000)).await;
+        assert_eq!(system(&received[0]).trace_context, Some(kept));
+    }
 }

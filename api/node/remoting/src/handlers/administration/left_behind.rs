@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::limits::SOURCE_TOPICS_MAX;
 use machine::handover::{Cause, LeftBehind};
 use proto::admin::admin_server::Admin;
 use proto::admin::{ReadInventoryRequest, SourceQueues};
@@ -18,7 +19,8 @@ pub async fn of_topics(call: &Call<'_>) -> Result<Reply, Refusal> {
         id: catalog.topics.get(name).map_or(0, |topic| topic.id.0),
         ..SourceQueues::default()
     };
-    let topics = call.text("topic")?.split(',').map(asked).collect();
+    // One name above the limit is enough for the refusal, and no more are copied.
+    let topics = call.text("topic")?.split(',').take(SOURCE_TOPICS_MAX + 1).map(asked).collect();
     // Such a mirror can copy no consumer group of this cluster.
     let request = ReadInventoryRequest { topics, group_patterns: Vec::new() };
     let answer = call.service().read_inventory(call.request(request)).await?;

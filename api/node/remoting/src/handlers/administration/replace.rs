@@ -61,8 +61,14 @@ fn precedence(step: &Step) -> impl Ord + use<> {
 /// Whether a rule names all actions and addresses of another.
 fn covers(new: &AccessRule, old: &AccessRule) -> bool {
     let has = |action: &str| new.actions.iter().any(|it| Action::of_name(it) == Action::of_name(action));
-    let has_sources = !old.sources.is_empty() && old.sources.iter().all(|it| new.sources.contains(it));
+    let has_sources = !old.sources.is_empty() && further_sources(new, old).next().is_none();
     old.actions.iter().all(|action| has(action)) && (new.sources.is_empty() || has_sources)
+}
+
+/// The addresses that only the old rule names. Both lists can be long.
+fn further_sources<'r>(new: &'r AccessRule, old: &'r AccessRule) -> impl Iterator<Item = &'r String> {
+    let known: HashSet<&String> = new.sources.iter().collect();
+    old.sources.iter().filter(move |it| !known.contains(it))
 }
 
 /// A rule with the actions and addresses of both.
@@ -72,7 +78,7 @@ fn joined(new: &AccessRule, old: &AccessRule) -> AccessRule {
     if new.sources.is_empty() || old.sources.is_empty() {
         rule.sources.clear();
     } else {
-        rule.sources.extend(old.sources.iter().filter(|it| !new.sources.contains(it)).cloned());
+        rule.sources.extend(further_sources(new, old).cloned());
     }
     rule
 }
