@@ -10,6 +10,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use credentials::text;
 use machine::access::{Action, Effect, Network, Resource, Rule};
+use machine::limits::SYSTEM_TOPIC_NAME_BYTES_MAX;
 use machine::settings::TopicSettings;
 use proto::admin;
 use serde::de::{Error, MapAccess, Visitor};
@@ -149,9 +150,13 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for NamedVisitor<T> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Named<T>, A::Error> {
         let mut entries = Vec::new();
-        while let Some(entry) = map.next_entry()? {
+        while let Some(entry) = map.next_entry::<String, T>()? {
             if entries.len() == DEFINITIONS_ENTRIES_MAX {
                 return Err(A::Error::custom(TOO_LARGE));
+            }
+            // Each subscription and each problem gets a copy of the name. No valid name is longer than that of a system topic.
+            if entry.0.len() > SYSTEM_TOPIC_NAME_BYTES_MAX {
+                return Err(A::Error::custom(format!("a name is too long: it has {} bytes", entry.0.len())));
             }
             entries.push(entry);
         }
@@ -399,6 +404,16 @@ mod tests {
         ] {
             let error = parse(content).err().expect(content);
             assert!(error.contains(expected), "{content:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_name_that_is_longer_than_any_valid_one_is_refused_before_it_is_copied() {
+        for form in ["[groups.NAME]", r#"{"users": {"NAME": {}}}"#] {
+            let with = |bytes| parse(&form.replace("NAME", &"n".repeat(bytes))).err();
+            assert_eq!(with(SYSTEM_TOPIC_NAME_BYTES_MAX), None);
+            let error = with(SYSTEM_TOPIC_NAME_BYTES_MAX + 1).expect(form);
+            assert!(error.contains("a name is too long: it has 256 bytes"), "{error}");
         }
     }
 
