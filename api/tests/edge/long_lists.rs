@@ -1,7 +1,8 @@
 //! An entry that a request repeats is refused, or costs about as much as one entry.
 
-use ::admin::limits::{SOURCE_CURSOR_QUEUES_MAX, SOURCE_PATTERNS_MAX, SOURCE_REPEATS_MAX, SOURCE_TOPICS_MAX};
+use ::admin::limits::{SOURCE_CURSORS_MAX, SOURCE_PATTERNS_MAX, SOURCE_REPEATS_MAX, SOURCE_TOPICS_MAX};
 use machine::catalog::TopicType;
+use machine::limits::QUEUES_MAX;
 use proto::admin::{
     DescribeSourceRequest, ReadCursorsRequest, ReadInventoryRequest, ReadQueuesRequest, SourceQueues,
 };
@@ -59,21 +60,29 @@ async fn a_repeated_queue_has_one_cursor() {
 }
 
 #[tokio::test]
-async fn a_source_limits_the_topics_and_the_queues_of_a_request() {
+async fn a_source_limits_the_topics_and_the_repeated_queues_of_a_request() {
     let (server, operator) = with_a_leased_job().await;
     for (above, expected) in [(0, Code::Ok), (1, Code::InvalidArgument)] {
         let repeats = vec![first_queue(&server, 1), first_queue(&server, SOURCE_REPEATS_MAX + above)];
-        assert_eq!(
-            codes_for(&operator, repeats).await,
-            [expected, Code::InvalidArgument, expected],
-            "repeats"
-        );
-        let queues =
-            vec![first_queue(&server, 1), first_queue(&server, SOURCE_CURSOR_QUEUES_MAX - 1 + above)];
-        assert_eq!(codes_for(&operator, queues).await, [Code::Ok, expected, Code::Ok], "queues");
+        assert_eq!(codes_for(&operator, repeats).await, [expected; 3], "repeats");
         let topics = vec![SourceQueues::default(); SOURCE_TOPICS_MAX + above];
         assert_eq!(codes_for(&operator, topics).await, [expected; 3], "topics");
     }
+}
+
+#[tokio::test]
+async fn a_source_limits_the_cursors_of_a_request() {
+    let server = Server::start().await;
+    server.topic("jobs", TopicType::Mixed, QUEUES_MAX).await;
+    let operator = Operator::at(server.address);
+    let topics = vec![SourceQueues { queues: (0..QUEUES_MAX).collect(), ..first_queue(&server, 0) }];
+    let request = ReadCursorsRequest { topics, groups: vec!["*".into()], ..Default::default() };
+    for number in 0..SOURCE_CURSORS_MAX / QUEUES_MAX as usize {
+        operator.group(&format!("g{number}"), 0).await;
+    }
+    assert_eq!(code_of(operator.admin().read_cursors(request.clone()).await), Code::Ok);
+    operator.group("another", 0).await;
+    assert_eq!(code_of(operator.admin().read_cursors(request).await), Code::InvalidArgument);
 }
 
 #[tokio::test]

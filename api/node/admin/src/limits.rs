@@ -51,9 +51,8 @@ pub const SOURCE_PATTERNS_MAX: usize = 1024;
 pub const SOURCE_TOPICS_MAX: usize = 16_384;
 /// Queues in one request that it has already named.
 pub const SOURCE_REPEATS_MAX: usize = 4096;
-/// Queues in one request for cursors. Each can add an entry for every consumer group to the answer.
-pub const SOURCE_CURSOR_QUEUES_MAX: usize = 512;
-const _: () = assert!(raft::limits::MIRROR_CURSOR_QUEUES <= SOURCE_CURSOR_QUEUES_MAX);
+/// Queues times consumer groups in one request for cursors, if it has more queues than a mirror asks for.
+pub const SOURCE_CURSORS_MAX: usize = 1 << 18;
 /// Bytes of records in one answer. A single longer record is returned alone.
 pub const SOURCE_BYTES_MAX: u64 = 8 << 20;
 /// Bytes that a record counts beside its own: many small messages need memory, too.

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 
 use broker::Fault;
 use proto::admin::SourceQueues;
+use raft::limits::MIRROR_CURSOR_QUEUES;
 
-use crate::limits::{SOURCE_CURSOR_QUEUES_MAX, SOURCE_PATTERNS_MAX, SOURCE_REPEATS_MAX, SOURCE_TOPICS_MAX};
+use crate::limits::{SOURCE_CURSORS_MAX, SOURCE_PATTERNS_MAX, SOURCE_REPEATS_MAX, SOURCE_TOPICS_MAX};
 
 /// Each pattern is compared with every name in the catalog.
 pub(super) fn check_patterns(patterns: &[String]) -> Result<(), Fault> {
@@ -35,12 +36,23 @@ pub(super) fn check_queues(topics: &[SourceQueues]) -> Result<(), Fault> {
     Ok(())
 }
 
-/// As [`check_queues`], for a request whose answer has each queue once for each consumer group.
-pub(super) fn check_cursor_queues(topics: &[SourceQueues]) -> Result<(), Fault> {
-    if topics.iter().map(|topic| topic.queues.len()).sum::<usize>() > SOURCE_CURSOR_QUEUES_MAX {
+/// An answer can have each queue once for each consumer group. A mirror cannot split its consumer groups, so its request always passes.
+pub(super) fn check_cursors(queues: usize, consumer_groups: usize) -> Result<(), Fault> {
+    if queues > MIRROR_CURSOR_QUEUES && queues.saturating_mul(consumer_groups) > SOURCE_CURSORS_MAX {
         return Err(Fault::BadRequest(errors::text!(
-            "a request for cursors names at most {SOURCE_CURSOR_QUEUES_MAX} queues: split it"
+            "a request reads at most {SOURCE_CURSORS_MAX} cursors: name at most {MIRROR_CURSOR_QUEUES} queues, or fewer consumer groups"
         )));
     }
-    check_queues(topics)
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_may_have_any_number_of_consumer_groups() {
+        assert!(check_cursors(MIRROR_CURSOR_QUEUES, 1_000_000).is_ok());
+        assert!(check_cursors(MIRROR_CURSOR_QUEUES + 1, 1_000_000).is_err());
+    }
 }

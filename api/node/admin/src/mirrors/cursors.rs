@@ -19,7 +19,7 @@ use raft::limits::MIRROR_UNACKED_AT_ONCE;
 use tokio::time::Instant;
 
 use crate::limits::SOURCE_ELECTION_WAIT_MAX;
-use crate::mirrors::bounds::{check_cursor_queues, check_patterns};
+use crate::mirrors::bounds::{check_cursors, check_patterns, check_queues};
 use crate::mirrors::keeping::{self, Skips};
 use crate::mirrors::source::{by_group, id, resolve};
 
@@ -36,7 +36,7 @@ pub(crate) async fn cursors(
     deadline: Instant,
 ) -> Result<ReadCursorsResponse, Fault> {
     check_patterns(&request.groups)?;
-    check_cursor_queues(&request.topics)?;
+    check_queues(&request.topics)?;
     let id = id(broker, deadline).await?;
     let catalog = broker.node.catalog();
     let consumers = catalog.consumers.values().filter(|group| {
@@ -50,6 +50,7 @@ pub(crate) async fn cursors(
     wanted.retain(|it| seen.insert(it.queue));
     let topics = wanted.iter().map(|it| (it.queue.topic, &catalog.topics[&request.topics[it.place.0].topic]));
     let selected = Selected { consumers, topics: topics.collect() };
+    check_cursors(wanted.len(), selected.consumers.len())?;
     let ids: Vec<_> = selected.consumers.keys().copied().collect();
     let groups = by_group(&wanted);
     let soon = deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX);
