@@ -19,7 +19,7 @@ pub async fn of_topics(call: &Call<'_>) -> Result<Reply, Refusal> {
         id: catalog.topics.get(name).map_or(0, |topic| topic.id.0),
         ..SourceQueues::default()
     };
-    // One name above the limit is enough for the refusal, and no more are copied.
+    // The inventory refuses a list above the limit, so stop copying names at the first extra one.
     let topics = call.text("topic")?.split(',').take(SOURCE_TOPICS_MAX + 1).map(asked).collect();
     // Such a mirror can copy no consumer group of this cluster.
     let request = ReadInventoryRequest { topics, group_patterns: Vec::new() };
