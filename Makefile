@@ -231,7 +231,7 @@ upgrade-test:
 	@scripts/check/upgrade.sh $(BUILT)
 
 runner-checks:
-	@cd scripts/check && python3 -B -m unittest -q runner.test_runner test_build_flags
+	@cd scripts/check && python3 -B -m unittest -q runner.test_runner test_build_flags test_continuing
 	@cd scripts && python3 -B -m unittest -q testbench.test_free_ports
 
 # Short and earlier names, which scripts may use.

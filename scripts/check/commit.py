@@ -34,7 +34,7 @@ def parse() -> argparse.Namespace:
     which.add_argument("--before-release", action="store_true", help="run the list before a release; continues after an interruption")
     which.add_argument("--only", action="append", choices=names, metavar="STEP", help="run this step and those that it needs; repeatable")
     parser.add_argument("--without", action="append", default=[], choices=names, metavar="STEP", help="leave this step out; repeatable")
-    parser.add_argument("--again", action="store_true", help="with --before-release: also repeat the steps that this commit has passed")
+    parser.add_argument("--again", action="store_true", help="start from the beginning, instead of continuing an earlier run of this commit")
     parser.add_argument("--since", default="HEAD^", metavar="COMMIT",
                         help="the changes since this commit add steps of the list before a release [HEAD^]")
     parser.add_argument("--minutes", type=float, default=os.environ.get("LEDGERMQ_CHECK_MINUTES", COMMIT_MINUTES),
@@ -68,8 +68,8 @@ class Check:
 
     def ended(self, ending: Ending) -> None:
         self.report.ended(ending)
-        if self.journal and not ending.failure:
-            self.journal.add(ending.step.name)
+        if self.journal:
+            self.journal.add(ending.step.name, has_passed=not ending.failure)
 
     def run(self, names: list[str]) -> None:
         """Runs the steps, and those that they need and that have not run yet."""
@@ -93,7 +93,7 @@ def main() -> int:
         return 0
     commit = git("rev-parse", "HEAD")
     (TARGET / "check").mkdir(parents=True, exist_ok=True)
-    os.environ.update(CARGO_TARGET_DIR=str(TARGET), PROGRAMS=str(TARGET / "check/programs"), COMMIT=commit)
+    os.environ.update(CARGO_TARGET_DIR=str(TARGET), PROGRAMS=str(TARGET / "check/programs"))
     # Checks must not reach the clusters of the developer.
     os.environ["LEDGERMQ_PROFILES_FILE"] = os.devnull
     os.environ.pop("LEDGERMQ_PROFILE", None)
@@ -104,15 +104,17 @@ def main() -> int:
 
     # A result with uncommitted changes, or with the programs of an earlier build, says nothing about the commit.
     is_of_commit = "build" not in arguments.without and not git("status", "--porcelain")
-    remembers = arguments.before_release and is_of_commit
-    journal = Journal(TARGET / "check/before-release", commit) if remembers else None
-    if journal and arguments.again:
-        journal.clear()
-    if arguments.again or not journal:
-        # The step `clusters-long` keeps its own progress here.
-        shutil.rmtree(TARGET / "jepsen" / commit, ignore_errors=True)
+    print(f"Checking {commit[:8]}{'' if is_of_commit else ' with uncommitted changes or an earlier build'} in {ROOT}", flush=True)
+    journal = Journal(TARGET / "check/before-release", commit) if is_of_commit else None
+    continues = journal if arguments.before_release else None
+    if continues and arguments.again:
+        continues.clear()
+    progress = TARGET / "jepsen" / (commit if is_of_commit else "uncommitted")
+    os.environ["PROGRESS"] = str(progress)
+    if arguments.again or not is_of_commit:
+        shutil.rmtree(progress, ignore_errors=True)
     names = arguments.only or [step.name for step in (BEFORE_RELEASE if arguments.before_release else EVERY_COMMIT)]
-    earlier = journal.passed().intersection(names) if journal else set()
+    earlier = continues.passed().intersection(names) if continues else set()
     check = Check(arguments.without, journal)
     check.not_run.update(dict.fromkeys(sorted(earlier), "this commit has passed it in an earlier run"))
     try:
@@ -120,7 +122,7 @@ def main() -> int:
         if not arguments.only and not arguments.before_release:
             check.run_touched(arguments.since, arguments.minutes)
     except KeyboardInterrupt:
-        print(f"\nInterrupted.{' The same command continues.' if journal else ''}", file=sys.stderr)
+        print(f"\nInterrupted.{' The same command continues.' if continues else ''}", file=sys.stderr)
         return INTERRUPTED
     check.report.summary(check.schedule.endings.values(), check.not_run)
     return int(any(ending.failure for ending in check.schedule.endings.values()))

@@ -1,6 +1,7 @@
 """The two lists of steps. Within a lane, steps start in the order of their list, so the long ones come first.
 
-Commands can use `$PROGRAMS`, a directory with the programs of the step `build`. Later builds do not replace them.
+Commands can use `$PROGRAMS`, a directory with the programs of the step `build`. Later builds do not replace them. A command that
+continues after an interruption keeps its state in `$PROGRESS`, a directory that only runs of the same code share.
 """
 
 from .step import Lane, Step
@@ -41,7 +42,7 @@ EVERY_COMMIT = [
     Step("format", Lane.MAIN, f"{MAKE} format", 1),
     Step("broker", Lane.MAIN, f"{MAKE} broker", 12, needs=("install",)),
     Step("build", Lane.MAIN, f"{MAKE} build && {SET_ASIDE}", 2, needs=("broker",)),
-    # The next step runs the one test that needs a released program, so that a caller can leave it out by name.
+    # The next step runs the tests that need a released program, so that a caller can leave them out by name.
     Step("test", Lane.MAIN, f'{MAKE} test ARGS="--without nodes_of_two_versions"', 12, needs=("build",)),
     Step("upgrade", Lane.MAIN, f"{MAKE} upgrade-test", 1, needs=("build",), after=("test",)),
     tools("console", "scripts/install/console-tools.sh", 2),
@@ -115,10 +116,10 @@ BEFORE_RELEASE = [
     online("late-fault", f"{JEPSEN} run --nemesis corrupt-tables --seconds 4 --seed 1 --binary {BROKER} {RESULTS}", 1,
            "jepsen/src/nemesis/"),
     online("planted-long", f'{JEPSEN} planted --jobs 2 --binary "$PROGRAMS/ledgermq-planted" {RESULTS}', 20),
-    # The suite continues from its own directory, which must belong to this commit. Its own time limit would leave runs out.
+    # The suite's own time limit would leave runs out. A suite that has passed leaves nothing to continue.
     # Its three clusters fill two cores, so no other cluster may run beside it.
     online("clusters-long",
-           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 3 --binary {BROKER} --out "$CARGO_TARGET_DIR/jepsen/$COMMIT"', 75,
+           f'{JEPSEN} suite --tier long --minutes 1440 --jobs 3 --binary {BROKER} --out "$PROGRESS" && rm -r "$PROGRESS"', 75,
            after=("oracle-long",)),
     # `cargo fuzz` sets this flag, and the entry points of the protocols exist only with it.
     compute("fuzz-targets", "RUSTFLAGS='--cfg fuzzing' cargo check --locked --keep-going --manifest-path api/fuzz/Cargo.toml", 8,
