@@ -58,6 +58,7 @@ build: broker ## Build ledgermq, and the tools jepsen and chaos
 
 test: test-tools build interop-checks peers-checks oracle-checks runner-checks ## Run all tests of the workspace, and a few programs of the oracle (ARGS="--only TEXT")
 	@scripts/check/tests.py $(ARGS) -- $(BUILT)
+	@$(CARGO) test $(BUILT) --doc --quiet
 	@$(ORACLE)
 
 lint: install format ## Check formatting, Clippy, documents, licences and advisories

@@ -5,11 +5,11 @@
 //! held, violated or not checked. The crate depends on no particular broker, network or clock.
 //!
 //! ```
-//! use crate::history::{Header, History};
+//! use checkers::history::History;
 //!
-//! # fn demo(file: &[u8]) -> Result<(), crate::history::ReadError> {
+//! # fn demo(file: &[u8]) -> Result<(), checkers::history::ReadError> {
 //! let history = History::read(file)?;
-//! for (property, verdict) in crate::check_all(&history) {
+//! for (property, verdict) in checkers::check_all(&history) {
 //!     println!("{property}: {verdict:?}");
 //! }
 //! # Ok(())
