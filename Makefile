@@ -49,7 +49,7 @@ about-run:
 # All builds name the whole workspace and the same profile: otherwise libraries get other features, and are compiled again.
 WORKSPACE := --release --locked --workspace
 # With PLANTED=yes the broker has planted bugs that can be switched on. `.ci/run` sets it, so that one build serves all its steps.
-BUILT := $(WORKSPACE) $(if $(PLANTED),--features ledgermq/planted-bugs)
+BUILT := $(WORKSPACE) $(if $(filter-out no,$(PLANTED)),--features ledgermq/planted-bugs)
 # The simulation and the model share one build of `store` and `machine`.
 SIMULATED := $(WORKSPACE) --features raft/simulation,life-cycle-model/checker
 
