@@ -60,7 +60,7 @@ impl SuiteArgs {
             // The push tier always starts from the beginning.
             let _ = std::fs::remove_dir_all(&directory);
         }
-        let progress = Progress::open(&directory, tier, nodes, seed)?;
+        let progress = continued(Progress::open(&directory, tier, nodes, seed)?);
         let minutes = self.minutes.or((tier == Tier::Long).then_some(LONG_MINUTES));
         let budget = Budget::new(minutes.map(|minutes| Duration::from_secs(minutes * 60)));
         let all = entries(tier, nodes, seed);
@@ -149,6 +149,12 @@ impl SuiteArgs {
     }
 }
 
+/// Forgets the runs without a verdict, so that they are made again: their cause, such as a full disk, may be gone. A violation stays.
+fn continued(mut progress: Progress) -> Progress {
+    progress.done.retain(|_, ending| matches!(ending.word(), "held" | "VIOLATED"));
+    progress
+}
+
 fn line(entry: &Entry, ending: &Ending) -> String {
     let head = format!("{:<10} {:<32} {:<30}", ending.word(), entry.work.to_string(), entry.trouble());
     match ending {
@@ -197,5 +203,25 @@ mod tests {
     #[test]
     fn a_suite_without_a_run_proves_nothing() {
         assert_eq!([Tier::Push, Tier::Long].map(|tier| code(&[], 9, tier)), [3, 3]);
+    }
+
+    #[test]
+    fn a_continued_suite_repeats_only_the_runs_without_a_verdict() {
+        let report = |defects: &[&str], obstacles: &[&str]| {
+            json!({ "report": {
+                "workload": "queue", "nemesis": "kill", "seed": 1, "nodes": 3, "seconds": 20, "commit": "", "command": "",
+                "history": "", "operations": [1, 0, 0], "acknowledged_sends": 1, "verdicts": [], "coverage": [], "skipped": [],
+                "installed": 1, "defects": defects, "obstacles": obstacles,
+            } })
+        };
+        let done = json!({
+            "held": report(&[], &[]),
+            "violated": report(&["a node ended"], &["a read failed"]),
+            "no proof": report(&[], &["a read failed"]),
+            "not run": { "not_run": { "why": "the disk is full" } },
+        });
+        let done = serde_json::from_value(done).unwrap();
+        let progress = continued(Progress { tier: Tier::Long, nodes: 3, seed: 1, done });
+        assert_eq!(progress.done.keys().collect::<Vec<_>>(), ["held", "violated"]);
     }
 }
