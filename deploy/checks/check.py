@@ -47,10 +47,6 @@ class Checks:
         print(f"{'wrong' if complaints else 'ok':5} {what}", flush=True)
 
 
-def skipped(what):
-    print(f"\n*** SKIPPED: {what}\n", file=sys.stderr)
-
-
 def run(*command, cwd=None, env=None):
     command = list(map(str, command))
     done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, stdin=subprocess.DEVNULL)
@@ -385,7 +381,7 @@ def printed_config(binary, path, environment):
     return tomllib.loads(out)
 
 
-def pod_complaints(binary, made, knows_insecure):
+def pod_complaints(binary, made):
     """Checks that the product accepts the configuration and the arguments of the chart's pods, and that it refuses to start if
     a missing protection is not named."""
     [config] = [thing["data"]["node.toml"] for thing in objects.of_kind(made, "ConfigMap") if "node.toml" in thing["data"]]
@@ -401,8 +397,6 @@ def pod_complaints(binary, made, knows_insecure):
             printed_config(binary, path, told)
         except ValueError as error:
             complaints.append(str(error))
-        if not knows_insecure:
-            return complaints
         # If the node starts nevertheless, it must not use data of this machine.
         environment = {**os.environ, **told, "LEDGERMQ_NODE__DATA": f"{directory}/data"}
         environment.pop("LEDGERMQ_INSECURE", None)
@@ -422,10 +416,10 @@ def pod_complaints(binary, made, knows_insecure):
 def check_with_binary(checks, helm, binary):
     """Checks that the product accepts the configurations, and has the commands that are used."""
     code, out, error = run(binary, "serve", "--print-config")
-    defaults = tomllib.loads(out) if code == 0 else {}
-    if "seeds" not in defaults.get("cluster", {}):
-        skipped(f"configurations: {binary} is older than these files, and has no cluster.seeds {error}")
+    if code != 0:
+        checks.part("ledgermq prints its default configuration", [f"{binary}: {error}"])
         return
+    defaults = tomllib.loads(out)
     complaints = []
     schema = json.loads((CHART / "values.schema.json").read_text(encoding="utf-8"))
     sections = schema["properties"]["config"]["properties"]
@@ -439,12 +433,8 @@ def check_with_binary(checks, helm, binary):
     for section in sorted(set(sections) - set(defaults)):
         complaints.append(f"values.schema.json: config.{section}: the product has no such section")
 
-    code, helped, _ = run(binary, "serve", "--help")
-    knows = "--insecure" in helped
-    if not knows:
-        skipped(f"refusal of unprotected ports: {binary} is older than these files")
     for name, arguments in value_sets():
-        complaints += [f"{name}: {complaint}" for complaint in pod_complaints(binary, render(helm, *arguments), knows)]
+        complaints += [f"{name}: {complaint}" for complaint in pod_complaints(binary, render(helm, *arguments))]
     compose = yaml.safe_load((DEPLOY / "compose" / "compose.yaml").read_text(encoding="utf-8"))
     for name, service in compose["services"].items():
         told = {key: re.sub(r"\$\{\w+:-([^}]*)}", r"\1", value) for key, value in service["environment"].items()}
