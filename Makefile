@@ -57,8 +57,8 @@ build: broker ## Build ledgermq, and the tools jepsen and chaos
 	@$(CARGO) build $(BUILT)
 
 test: test-tools build interop-checks peers-checks oracle-checks runner-checks ## Run all tests of the workspace, and a few programs of the oracle (ARGS="--only TEXT")
+	@$(CARGO) test $(BUILT) --doc -- --quiet
 	@scripts/check/tests.py $(ARGS) -- $(BUILT)
-	@$(CARGO) test $(BUILT) --doc --quiet
 	@$(ORACLE)
 
 lint: install format ## Check formatting, Clippy, documents, licences and advisories
