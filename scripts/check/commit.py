@@ -34,7 +34,7 @@ def parse() -> argparse.Namespace:
     which.add_argument("--before-release", action="store_true", help="run the list before a release; continues after an interruption")
     which.add_argument("--only", action="append", choices=names, metavar="STEP", help="run this step and those that it needs; repeatable")
     parser.add_argument("--without", action="append", default=[], choices=names, metavar="STEP", help="leave this step out; repeatable")
-    parser.add_argument("--again", action="store_true", help="start from the beginning, instead of continuing an earlier run of this commit")
+    parser.add_argument("--again", action="store_true", help="start from the beginning, and do not continue an earlier run")
     parser.add_argument("--since", default="HEAD^", metavar="COMMIT",
                         help="the changes since this commit add steps of the list before a release [HEAD^]")
     parser.add_argument("--minutes", type=float, default=os.environ.get("LEDGERMQ_CHECK_MINUTES", COMMIT_MINUTES),
