@@ -7,6 +7,9 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
+use tokio::time::Instant;
+
+use crate::wait::{LOOK_EVERY, test_deadline};
 
 thread_local! {
     static DIRECTORIES: RefCell<Vec<TempDir>> = const { RefCell::new(Vec::new()) };
@@ -28,4 +31,24 @@ impl DataDir {
     pub fn path(&self) -> &Path {
         &self.0
     }
+}
+
+/// Waits until this process has no open file in the data directory of a stopped node. Work on other threads, such as a snapshot, can
+/// outlast the stop, and keep the logs or the tables locked. A real node ends that work with its process.
+pub async fn until_closed(data: &Path) {
+    let Ok(data) = data.canonicalize() else { return };
+    let deadline = test_deadline();
+    while let Some(file) = open_files().find(|file| file.starts_with(&data)) {
+        assert!(
+            Instant::now() < deadline,
+            "{} stays open: does the test keep a clone of its node?",
+            file.display()
+        );
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+fn open_files() -> impl Iterator<Item = PathBuf> + Send {
+    let descriptors = std::fs::read_dir("/proc/self/fd").expect("the open files of this process");
+    descriptors.flatten().filter_map(|descriptor| descriptor.path().read_link().ok())
 }

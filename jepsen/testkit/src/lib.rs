@@ -29,7 +29,7 @@ mod wait;
 
 pub use cluster::{Cluster, members, node_options, show_logs};
 pub use command::{Ended, binary, by, command, ended, ledgermq};
-pub use data_dir::DataDir;
+pub use data_dir::{DataDir, until_closed};
 pub use leaders::{STEADY, STEADY_ELECTION_TIMEOUT};
 pub use local::Local;
 pub use machines::{Image, Machines};

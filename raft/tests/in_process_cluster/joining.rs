@@ -11,7 +11,7 @@ use machine::names::{NodeId, RaftGroupId};
 use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
 use raft::latest::Latest;
 use raft::node::{ClusterStatus, Node, NodeOptions};
-use testkit::{DataDir, members, node_options, show_logs, test_deadline};
+use testkit::{DataDir, members, node_options, show_logs, test_deadline, until_closed};
 use tokio::time::Instant;
 
 use crate::in_process_cluster::traffic::{MostVoters, drain, message};
@@ -46,6 +46,7 @@ impl Crowd {
     }
 
     pub async fn start(&self, place: usize) -> Node {
+        until_closed(&self.options(place).data).await;
         Node::start(self.options(place)).await.expect("the node starts")
     }
 
@@ -58,7 +59,8 @@ impl Crowd {
         nodes
     }
 
-    pub fn forget(&self, place: usize) {
+    pub async fn forget(&self, place: usize) {
+        until_closed(&self.options(place).data).await;
         std::fs::remove_dir_all(self.options(place).data).expect("its data");
     }
 }
@@ -216,7 +218,7 @@ async fn a_node_in_another_zone_gets_the_vote_of_a_full_zone() {
     for node in [nodes.remove(1), fifth, fourth] {
         stop(node).await;
     }
-    crowd.forget(3);
+    crowd.forget(3).await;
     let back = crowd.start(3).await;
     assert_eq!(back.id(), NodeId(6));
     settled(&[&nodes[0], &back], &[1, 3, 6]).await;
@@ -351,7 +353,7 @@ async fn who_lost_its_data_takes_its_own_place_under_another_id() {
     let (topic, consumer) = topic(&nodes[0]).await;
     let load = Load::start(&nodes[0], &topic);
     stop(nodes.pop().expect("three")).await;
-    crowd.forget(2);
+    crowd.forget(2).await;
     let most = MostVoters::watch(&nodes[0], RaftGroupId(1));
     let back = crowd.start(2).await;
     assert_eq!(back.id(), NodeId(4), "an id was used twice");

@@ -18,6 +18,7 @@ const FOUNDED_WITHIN: Duration = Duration::from_secs(5);
 /// Starts a node of a cluster whose only seed is the first node.
 async fn start_with_one_seed(crowd: &Crowd, place: usize) -> Node {
     let seeds = crowd.options(0).seeds[..1].to_vec();
+    testkit::until_closed(&crowd.options(place).data).await;
     Node::start(NodeOptions { seeds, ..crowd.options(place) }).await.expect("the node starts")
 }
 
@@ -46,7 +47,7 @@ async fn the_only_seed_joins_its_cluster_again() {
     let [seed, second, _third] = grown(&crowd).await;
     send(&seed, "old").await;
     stop(seed).await;
-    crowd.forget(0);
+    crowd.forget(0).await;
 
     let back = start_with_one_seed(&crowd, 0).await;
     assert_eq!(back.id(), NodeId(4), "an id was used twice");
@@ -63,7 +64,7 @@ async fn two_clusters_of_one_seed_keep_their_messages() {
     for node in nodes {
         stop(node).await;
     }
-    crowd.forget(0);
+    crowd.forget(0).await;
 
     // No node can tell the seed of its first cluster.
     let again = start_with_one_seed(&crowd, 0).await;
@@ -90,7 +91,7 @@ async fn several_seeds_found_no_cluster_while_a_node_of_their_old_one_runs() {
     settled(&[&seeds[0], &fourth], &[1, 2, 3]).await;
     for (place, seed) in seeds.into_iter().enumerate() {
         stop(seed).await;
-        crowd.forget(place);
+        crowd.forget(place).await;
     }
 
     let starts = (0..3).map(|place| tokio::time::timeout(FOUNDED_WITHIN, crowd.start(place)));

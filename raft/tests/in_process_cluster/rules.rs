@@ -52,7 +52,6 @@ async fn r1_a_log_that_is_shorter_than_its_tables_is_refused() {
     publish(cluster.node(1), &topic, "m1", test_deadline()).await.expect("committed");
     // A node flushes its tables when it stops, so they have an entry that the older log lacks.
     cluster.stop(1).await;
-    cluster.until_closed(1).await;
     std::fs::remove_dir_all(&log).expect("it is there");
     std::fs::rename(&older, &log).expect("put back");
     let refusal = Node::start(cluster.options(1)).await.err().expect("refused").to_string();

@@ -80,7 +80,6 @@ async fn the_level_is_raised_once_all_nodes_can_read_it() {
 
     // An older version starts with newer data.
     cluster.stop(3).await;
-    cluster.until_closed(3).await;
     let older = NodeOptions { reads_up_to: OLD, ..cluster.options(3) };
     let Err(error) = Node::start(older).await else { panic!("an older version runs over newer data") };
     assert!(

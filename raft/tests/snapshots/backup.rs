@@ -307,6 +307,7 @@ async fn seeds_restore_a_backup_together_and_never_into_a_running_cluster() {
     third.drain(test_deadline()).await;
     drop(third);
     let data = cluster.options(3).data;
+    testkit::until_closed(&data).await;
     std::fs::remove_dir_all(&data).expect("removed");
     let mut late = restore_seed(&cluster, 3, &copies);
     assert_eq!(late.wait_for_seeds().await.expect("answers"), SeedEnd::ClusterRuns);
@@ -353,6 +354,7 @@ async fn a_restore_that_ended_before_its_last_steps_is_completed() {
     let tag = tag_of(&cluster, 1);
     node.drain(test_deadline()).await;
     drop(node);
+    testkit::until_closed(&data).await;
     std::fs::remove_dir_all(&data).expect("removed");
     let mut seed = restore_seed(&cluster, 1, &copies);
     assert_eq!(seed.wait_for_seeds().await.expect("it is the only seed"), SeedEnd::Restored);

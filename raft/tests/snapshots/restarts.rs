@@ -41,7 +41,6 @@ async fn a_node_starts_whatever_was_left_of_a_snapshot_in_the_making() {
     cluster.send(1, &topic, 0..60).await;
     let built = cluster.until("a snapshot", 1, GROUP, |replica| replica.snapshot_index > 0).await;
     cluster.stop(1).await;
-    cluster.until_closed(1).await;
 
     let group = cluster.group_dir(1, GROUP);
     let snapshots = group.join("snapshot");
@@ -73,7 +72,6 @@ async fn a_replica_whose_snapshot_was_lost_makes_another_one() {
     let topic = cluster.topic_at(1, "orders").await;
     cluster.send_until_purged(1, &topic).await;
     cluster.stop(1).await;
-    cluster.until_closed(1).await;
     remove(&cluster.group_dir(1, GROUP).join("snapshot"));
     cluster.start_node(1).await;
     let replica = cluster.until("a snapshot", 1, GROUP, |replica| replica.snapshot_index > 0).await;
@@ -90,14 +88,12 @@ async fn r2_tables_that_were_lost_come_back_from_the_snapshot_or_the_node_does_n
     let consumer = cluster.consumer_at(1, "workers").await;
     let sent = cluster.send_until_purged(1, &topic).await;
     cluster.stop(1).await;
-    cluster.until_closed(1).await;
     let group = cluster.group_dir(1, GROUP);
     remove(&group.join("tables"));
     cluster.start_node(1).await;
     cluster.node(1).ready(test_deadline()).await.expect("it leads");
     read_all(cluster.node(1), &topic, &consumer, 0..sent).await;
     cluster.stop(1).await;
-    cluster.until_closed(1).await;
 
     for name in names(&group).iter().filter(|name| *name != "log" && group.join(name).is_dir()) {
         remove(&group.join(name));
@@ -112,7 +108,6 @@ async fn with_only_a_snapshot() -> (Cluster, LogIdentity) {
     let topic = cluster.topic_at(1, "orders").await;
     cluster.send_until_purged(1, &topic).await;
     cluster.stop(1).await;
-    cluster.until_closed(1).await;
     let group = cluster.group_dir(1, GROUP);
     let (identity, _) = read_vote(&RealDisk, &group.join("log")).expect("a log");
     remove(&group.join("tables"));

@@ -4,7 +4,6 @@ mod catalog;
 mod options;
 mod replicas;
 
-use std::fs::{self, File};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,11 +12,10 @@ use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use raft::node::{Node, NodeOptions, Tuning};
 use raft::tls::PeerTls;
-use rustix::fs::{FlockOperation, flock};
 use tokio::time::Instant;
 
 pub use self::options::{members, node_options, show_logs};
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, until_closed};
 use crate::leaders::STEADY_ELECTION_TIMEOUT;
 use crate::wait::{LOOK_EVERY, test_deadline};
 
@@ -107,28 +105,15 @@ impl Cluster {
 
     /// Starts a node with the data that it has.
     pub async fn start_node(&mut self, id: u64) {
-        self.until_closed(id).await;
         self.nodes[id as usize - 1] = Some(Node::start(self.options(id)).await.expect("the node starts"));
     }
 
-    /// Stops a node, which first hands over the groups that it leads.
+    /// Stops a node, which first hands over the groups that it leads, and waits until it has closed its files.
     pub async fn stop(&mut self, id: u64) {
         let node = self.nodes[id as usize - 1].take().expect("the node runs");
         node.drain(Instant::now() + DRAIN_WITHIN).await;
-    }
-
-    /// Waits until a stopped node has closed its logs. Its work on other threads, such as a snapshot, can outlast the stop. A real node
-    /// ends that work with its process.
-    pub async fn until_closed(&self, id: u64) {
-        let deadline = test_deadline();
-        let groups = fs::read_dir(self.options(id).data.join("groups")).into_iter().flatten().flatten();
-        for path in groups.map(|group| group.path().join("log/lock")) {
-            let Ok(lock) = File::open(&path) else { continue };
-            while flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-                assert!(Instant::now() < deadline, "node {id} still holds {}", path.display());
-                tokio::time::sleep(LOOK_EVERY).await;
-            }
-        }
+        drop(node);
+        until_closed(&self.options(id).data).await;
     }
 
     /// The options with which a node would start now.
