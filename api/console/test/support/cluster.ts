@@ -1,14 +1,16 @@
 // Real clusters of real processes, on loopback.
 import { execFile, spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
 const run = promisify(execFile);
 /** The broker under test. */
 const BINARY = process.env["LEDGERMQ"] ?? "../../target/release/ledgermq";
+const SCRIPTS = "../../scripts";
 /** Each node has so many ports above the one before. */
 const PORTS_A_NODE = 10;
 
@@ -26,6 +28,11 @@ interface Status {
   groups: { name: string; leader: number | null }[];
 }
 
+interface Reservation {
+  basePort: number;
+  holder: ChildProcess;
+}
+
 /** Whoever asks as this user. */
 export interface Credentials {
   user: string;
@@ -36,7 +43,7 @@ export interface Credentials {
 export class Cluster {
   private constructor(
     private readonly data: string,
-    private readonly basePort: number,
+    private readonly ports: Reservation,
     readonly size: number,
     readonly admin: Credentials | null,
   ) {}
@@ -44,22 +51,22 @@ export class Cluster {
   /** `settings` are variables such as LEDGERMQ_TRANSACTIONS__CHECK_LIMIT, in place of a configuration. */
   static async start(size: number, options: { access?: boolean; settings?: Record<string, string> } = {}): Promise<Cluster> {
     const data = await mkdtemp(join(tmpdir(), "ledgermq-console-"));
-    const basePort = await freePorts(size * PORTS_A_NODE);
+    const ports = await reservePorts(size);
     const flags = options.access ? ["--access"] : [];
-    const where = ["--data", data, "--base-port", `${basePort}`];
+    const where = ["--data", data, "--base-port", `${ports.basePort}`];
     await ledgermq(["local", "start", "--nodes", `${size}`, "--detach", ...where, ...flags], options.settings);
     const secret = options.access ? await readFile(join(data, "access", "admin-secret"), "utf8") : "";
-    return new Cluster(data, basePort, size, options.access ? { user: "admin", secret: secret.trim() } : null);
+    return new Cluster(data, ports, size, options.access ? { user: "admin", secret: secret.trim() } : null);
   }
 
   /** `http://host:port` of a node, by its id. */
   http(node = 1): string {
-    return `http://127.0.0.1:${this.basePort + 1 + (node - 1) * PORTS_A_NODE}`;
+    return `http://127.0.0.1:${this.ports.basePort + 1 + (node - 1) * PORTS_A_NODE}`;
   }
 
   /** `host:port` for gRPC of a node. */
   grpc(node = 1): string {
-    return `127.0.0.1:${this.basePort + (node - 1) * PORTS_A_NODE}`;
+    return `127.0.0.1:${this.ports.basePort + (node - 1) * PORTS_A_NODE}`;
   }
 
   status(): Promise<Status> {
@@ -122,6 +129,7 @@ export class Cluster {
 
   async stop(): Promise<void> {
     await ledgermq(["local", "stop", "--data", this.data]);
+    this.ports.holder.kill();
     await rm(this.data, { recursive: true, force: true });
   }
 }
@@ -134,21 +142,10 @@ async function ledgermq(args: string[], env: Record<string, string> = {}): Promi
   return stdout.trim() === "" ? null : JSON.parse(stdout.trim().split("\n").at(-1) ?? "null");
 }
 
-/** The first of so many ports that nobody listens on. Tests that run side by side choose from ranges of their own. */
-async function freePorts(count: number): Promise<number> {
-  const range = Number(process.env.TEST_PARALLEL_INDEX ?? 0) % 4;
-  for (let tries = 0; tries < 50; tries++) {
-    const first = 20_000 + 2_500 * range + Math.floor(Math.random() * (2_500 - count));
-    const free = await Promise.all([...Array(count).keys()].map((at) => isFree(first + at)));
-    if (free.every(Boolean)) return first;
-  }
-  throw new Error("there are no free ports");
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once("error", () => resolve(false));
-    server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
-  });
+/** Reserves the ports of so many nodes, also while a node is down. They are free again when the holder or this process ends. */
+async function reservePorts(nodes: number): Promise<Reservation> {
+  const holder = spawn("python3", ["-B", "-m", "testbench.free_ports", `${nodes}`], { cwd: SCRIPTS, stdio: ["ignore", "pipe", "inherit"] });
+  await once(holder, "spawn");
+  for await (const line of createInterface({ input: holder.stdout })) return { basePort: Number(line), holder };
+  throw new Error("testbench.free_ports has reserved no ports");
 }
