@@ -60,30 +60,30 @@ impl SuiteArgs {
             // The push tier always starts from the beginning.
             let _ = std::fs::remove_dir_all(&directory);
         }
-        let progress = continued(Progress::open(&directory, tier, nodes, seed)?);
+        let progress = Progress::open(&directory, tier, nodes, seed)?;
         let minutes = self.minutes.or((tier == Tier::Long).then_some(LONG_MINUTES));
         let budget = Budget::new(minutes.map(|minutes| Duration::from_secs(minutes * 60)));
         let all = entries(tier, nodes, seed);
         let left: Vec<&Entry> =
-            all.iter().filter(|entry| !progress.done.contains_key(&entry.name())).collect();
-        let earlier = progress.done.len();
+            all.iter().filter(|entry| !progress.done.get(&entry.name()).is_some_and(is_final)).collect();
         let (progress, bars) = (Mutex::new(progress), MultiProgress::new());
-        jobs::map(self.jobs, &left, async |entry: &&Entry| {
+        let ran = jobs::map(self.jobs, &left, async |entry: &&Entry| {
             if !budget.is_left() {
-                return Ok(());
+                return Ok(0);
             }
             let ending = self.one(entry, &directory, &binary, &bars).await;
             let mut progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
+            progress.done.remove(&entry.name());
             bars.suspend(|| {
                 eprintln!("{:>3}/{} {}", progress.done.len() + 1, all.len(), line(entry, &ending))
             });
             progress.done.insert(entry.name(), ending);
-            progress.save(&directory)
+            progress.save(&directory).map(|()| 1_usize)
         })?;
         let progress = progress.into_inner().unwrap_or_else(PoisonError::into_inner);
         let rows: Vec<(&Entry, &Ending)> =
             all.iter().filter_map(|entry| Some((entry, progress.done.get(&entry.name())?))).collect();
-        self.print(&rows, all.len(), progress.done.len() - earlier, budget.elapsed());
+        self.print(&rows, all.len(), ran.iter().sum(), budget.elapsed());
         Ok(ExitCode::from(code(&rows, all.len(), tier)))
     }
 
@@ -149,10 +149,10 @@ impl SuiteArgs {
     }
 }
 
-/// Forgets the runs without a verdict, so that they are made again: their cause, such as a full disk, may be gone. A violation stays.
-fn continued(mut progress: Progress) -> Progress {
-    progress.done.retain(|_, ending| matches!(ending.word(), "held" | "VIOLATED"));
-    progress
+/// Whether a continued suite leaves this run out. A run without a verdict is made again, because its cause, such as a full disk, may
+/// be gone. Until then its old result counts.
+fn is_final(ending: &Ending) -> bool {
+    matches!(ending.word(), "held" | "VIOLATED")
 }
 
 fn line(entry: &Entry, ending: &Ending) -> String {
@@ -214,14 +214,10 @@ mod tests {
                 "installed": 1, "defects": defects, "obstacles": obstacles,
             } })
         };
-        let done = json!({
-            "held": report(&[], &[]),
-            "violated": report(&["a node ended"], &["a read failed"]),
-            "no proof": report(&[], &["a read failed"]),
-            "not run": { "not_run": { "why": "the disk is full" } },
-        });
-        let done = serde_json::from_value(done).unwrap();
-        let progress = continued(Progress { tier: Tier::Long, nodes: 3, seed: 1, done });
-        assert_eq!(progress.done.keys().collect::<Vec<_>>(), ["held", "violated"]);
+        let is_final = |ending| is_final(&serde_json::from_value(ending).unwrap());
+        assert!(is_final(report(&[], &[])));
+        assert!(is_final(report(&["a node ended"], &["a read failed"])));
+        assert!(!is_final(report(&[], &["a read failed"])));
+        assert!(!is_final(json!({ "not_run": { "why": "the disk is full" } })));
     }
 }
