@@ -56,6 +56,10 @@ def git(*arguments: str) -> str:
     return subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
+def is_checked_out(commit: str) -> bool:
+    return git("rev-parse", "HEAD") == commit and not git("status", "--porcelain")
+
+
 class Check:
     """One run."""
 
@@ -69,7 +73,7 @@ class Check:
     def ended(self, ending: Ending) -> None:
         self.report.ended(ending)
         if self.journal:
-            self.journal.add(ending.step.name, has_passed=not ending.failure)
+            self.journal.add(ending.step.name, has_passed=not ending.failure and is_checked_out(self.journal.commit))
 
     def run(self, names: list[str]) -> None:
         """Runs the steps, and those that they need and that have not run yet."""
@@ -103,7 +107,7 @@ def main() -> int:
         signal.signal(number, signal.default_int_handler)
 
     # A result with uncommitted changes, or with the programs of an earlier build, says nothing about the commit.
-    is_of_commit = "build" not in arguments.without and not git("status", "--porcelain")
+    is_of_commit = "build" not in arguments.without and is_checked_out(commit)
     print(f"Checking {commit[:8]}{'' if is_of_commit else ' with uncommitted changes or an earlier build'} in {ROOT}", flush=True)
     journal = Journal(TARGET / "check/before-release", commit) if is_of_commit else None
     continues = journal if arguments.before_release else None
@@ -111,19 +115,25 @@ def main() -> int:
         continues.clear()
     progress = TARGET / "jepsen" / (commit if is_of_commit else "uncommitted")
     os.environ["PROGRESS"] = str(progress)
-    if arguments.again or not is_of_commit:
-        shutil.rmtree(progress, ignore_errors=True)
     names = arguments.only or [step.name for step in (BEFORE_RELEASE if arguments.before_release else EVERY_COMMIT)]
-    earlier = continues.passed().intersection(names) if continues else set()
+    steps = with_needs([name for name in names if name not in arguments.without], ALL)
+    if not is_of_commit or (arguments.again and any("$PROGRESS" in step.command for step in steps)):
+        shutil.rmtree(progress, ignore_errors=True)
+    passed = continues.passed() if continues else set()
+    earlier = passed.intersection(names)
     check = Check(arguments.without, journal)
     check.not_run.update(dict.fromkeys(sorted(earlier), "this commit has passed it in an earlier run"))
     try:
-        check.run([name for name in names if name not in earlier])
+        check.run([name for name in (*names, *(step.name for step in steps)) if name not in passed])
         if not arguments.only and not arguments.before_release:
             check.run_touched(arguments.since, arguments.minutes)
     except KeyboardInterrupt:
         print(f"\nInterrupted.{' The same command continues.' if continues else ''}", file=sys.stderr)
         return INTERRUPTED
+    finally:
+        # The files changed during the run, so a step may have seen them.
+        if not is_checked_out(commit) and is_of_commit:
+            shutil.rmtree(progress, ignore_errors=True)
     check.report.summary(check.schedule.endings.values(), check.not_run)
     return int(any(ending.failure for ending in check.schedule.endings.values()))
 

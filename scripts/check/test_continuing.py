@@ -13,7 +13,7 @@ LISTS = """
 from .step import Lane, Step
 
 WORK = 'mkdir -p "$PROGRESS" && echo $RUN >> "$PROGRESS/runs" && cp "$PROGRESS/runs" "$CARGO_TARGET_DIR" && exit $CODE'
-EVERY_COMMIT = [Step("build", Lane.MAIN, "true", 1)]
+EVERY_COMMIT = [Step("build", Lane.MAIN, "eval $BUILD", 1)]
 BEFORE_RELEASE = [Step("long", Lane.ONLINE, WORK, 1, needs=("build",))]
 """
 
@@ -30,9 +30,9 @@ class Continuing(unittest.TestCase):
         for arguments in (["init"], ["add", "."], ["-c", "user.name=test", "-c", "user.email=", "commit", "-m", "first"]):
             subprocess.run(["git", *arguments], cwd=self.root, env=self.environment, capture_output=True, check=True)
 
-    def start(self, run, *arguments, code=0):
+    def start(self, run, *arguments, code=0, build="true"):
         """Returns the runs whose progress the step had when it last ran."""
-        environment = self.environment | {"RUN": run, "CODE": str(code)}
+        environment = self.environment | {"RUN": run, "CODE": str(code), "BUILD": build}
         command = [sys.executable, "-B", self.check / "commit.py", *arguments]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
@@ -50,7 +50,7 @@ class Continuing(unittest.TestCase):
 
     def test_progress_outlasts_the_run_of_another_step(self):
         self.start("first", "--before-release", code=1)
-        self.start("other", "--only", "build")
+        self.start("other", "--only", "build", "--again")
         self.assertEqual(self.start("second", "--before-release"), ["first", "second"])
 
     def test_progress_with_an_earlier_build_does_not_count(self):
@@ -62,3 +62,13 @@ class Continuing(unittest.TestCase):
         self.start("edited", "--only", "long")
         (self.root / "edit").unlink()
         self.assertEqual(self.start("commit", "--before-release"), ["commit"])
+
+    def test_an_edit_during_a_run_cancels_its_results(self):
+        self.start("edited", "--before-release", build="touch edit")
+        (self.root / "edit").unlink()
+        self.assertEqual(self.start("commit", "--before-release"), ["commit"])
+
+    def test_a_needed_step_that_failed_later_runs_again(self):
+        self.start("first", "--before-release")
+        self.start("other", "--only", "build", code=1, build="false")
+        self.assertEqual(self.start("second", "--before-release", code=1, build="false"), ["first"])
