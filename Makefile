@@ -204,7 +204,7 @@ install:
 	@scripts/install/build-tools.sh
 
 broker: install
-	@echo "Compiling LedgerMQ takes $(if $(wildcard $(LEDGERMQ)),seconds if little has changed,12 to 20 minutes on two cores the first time). Cargo shows the progress."
+	@echo "Compiling LedgerMQ takes $(if $(wildcard $(LEDGERMQ)),seconds if little has changed,7 to 20 minutes on two cores the first time). Cargo shows the progress."
 	@$(CARGO) build $(BUILT) --bin ledgermq
 	@echo "built $(LEDGERMQ)"
 
