@@ -142,7 +142,7 @@ async function ledgermq(args: string[], env: Record<string, string> = {}): Promi
   return stdout.trim() === "" ? null : JSON.parse(stdout.trim().split("\n").at(-1) ?? "null");
 }
 
-/** Reserves the ports of so many nodes, also while a node is down. They are free again when the holder or this process ends. */
+/** Reserves ports for this number of nodes. They stay reserved while a node is down, until the holder or this process ends. */
 async function reservePorts(nodes: number): Promise<Reservation> {
   const holder = spawn("python3", ["-B", "-m", "testbench.free_ports", `${nodes}`], { cwd: SCRIPTS, stdio: ["ignore", "pipe", "inherit"] });
   await once(holder, "spawn");
