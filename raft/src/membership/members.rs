@@ -297,6 +297,10 @@ impl Membership {
                 self.take_back(group);
                 continue;
             }
+            // The next start creates the others.
+            if self.router.is_stopping() {
+                return;
+            }
             tracing::info!(group = %id, "new broker group: creating a replica");
             match Group::open(GroupSetup { id: *id, ..self.setup.clone() }).await {
                 Ok(group) => {

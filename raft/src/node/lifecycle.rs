@@ -128,7 +128,7 @@ impl Node {
         router.spawn(self.clone().follow_peers(receiver));
         router.spawn(membership.clone().greet_new_addresses(watch.clone(), options.tuning.any_node.clone()));
         // This comes before any further group can open. Otherwise such a group would get its tasks twice.
-        router.groups.values().for_each(|group| self.run_group(group));
+        router.groups.open().for_each(|group| self.run_group(group));
         let node = self.clone();
         router.spawn(membership.clone().follow_catalog(watch, move |group| node.run_group(group)));
         router.spawn(membership.clone().register());
@@ -153,6 +153,7 @@ impl Node {
     fn run_group(&self, group: &Group) {
         self.rooms.router.spawn(self.rooms.membership.clone().start_replica(group.clone()));
         self.rooms.router.spawn(self.clone().watch_group(group.clone()));
+        self.rooms.router.spawn(close_at_stop(group.clone(), self.rooms.router.stopped()));
         tick::start_group(&self.rooms.duties, group);
     }
 
@@ -214,15 +215,20 @@ impl Node {
                 }
             }
             self.rooms.router.stop();
-            for group in self.rooms.router.groups.open() {
-                let _ = timeout_at(deadline, group.shut_down()).await;
-                if let Err(error) = group.replica().durability().flush() {
-                    tracing::warn!(group = %group.id, %error, "cannot flush the tables");
-                }
-            }
             if timeout_at(deadline, self.rooms.router.join_tasks()).await.is_err() {
                 tracing::warn!("some tasks did not stop in time");
             }
         })
+    }
+}
+
+/// Stops Raft and flushes the tables when the node stops. Each replica has this task, because a replica can still open after the
+/// stop has begun.
+async fn close_at_stop(group: Group, stopped: impl Future<Output = ()>) {
+    stopped.await;
+    group.shut_down().await;
+    let durability = group.replica().durability();
+    if let Ok(Err(error)) = platform::spawn_blocking(move || durability.flush()).await {
+        tracing::warn!(group = %group.id, %error, "cannot flush the tables");
     }
 }

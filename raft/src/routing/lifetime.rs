@@ -55,11 +55,16 @@ impl Router {
         self.stop.subscribe()
     }
 
-    /// Waits for the end of all tasks. Aborts the rest if it is cancelled.
+    /// Waits for the end of all tasks, also of those that start meanwhile. If it is cancelled, it aborts the tasks that it waits for.
     pub(crate) async fn join_tasks(&self) {
         assert!(self.is_stopping(), "node {} waits for tasks that were not told to end", self.id);
-        let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
-        while tasks.join_next().await.is_some() {}
+        loop {
+            let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+            if tasks.is_empty() {
+                return;
+            }
+            while tasks.join_next().await.is_some() {}
+        }
     }
 
     /// Works on the timers or transactions of a broker group while this node leads it, until the node stops. `work` returns

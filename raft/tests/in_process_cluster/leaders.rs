@@ -305,3 +305,20 @@ async fn a_broker_group_without_a_leader_completes_deletions_later() {
     let left = place(&orders, &stays).await;
     assert_eq!((left.begun, left.state.end, left.state.unsettled), (true, 1, 1));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_while_it_opens_new_replicas_stops_them_too() {
+    const ADDED: u32 = 8;
+    let mut cluster = Cluster::start(1, 1).await;
+    let mut catalog = cluster.node(1).catalog_changes();
+    // The node opens the replicas one after the other, as soon as its catalog lists them.
+    tokio::select! {
+        biased;
+        _ = catalog.wait_for(|catalog| catalog.last_group() > ADDED) => {}
+        added = cluster.node(1).cluster().add_groups(ADDED, None, test_deadline()) => drop(added.expect("added")),
+    }
+    // A replica that still runs keeps its files open, and this call fails.
+    cluster.stop(1).await;
+    cluster.start_all().await;
+    assert_eq!(cluster.node(1).catalog().last_group(), 1 + ADDED);
+}
