@@ -27,6 +27,7 @@ use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::latest::Latest;
 use crate::membership::lost::{lost, status_of};
+use crate::membership::moves::may_grow;
 use crate::membership::{Membership, former, identity};
 use crate::reports::status::{ClusterStatus, GroupStatus, was_in_place_of};
 use crate::routing::cluster::located;
@@ -143,7 +144,7 @@ impl Membership {
         if !is_led(RaftGroupId::META) {
             return Err(RequestError::NoLeader { group: RaftGroupId::META });
         }
-        self.take_over_placements(&predecessors, is_led).await?;
+        self.take_over_placements(&predecessors, &before).await?;
         // `meta` comes last: until then its catalog shows which node this one replaces.
         let mut groups: Vec<&Group> = self.router.groups.values().filter(|group| is_led(group.id)).collect();
         groups.rotate_left(1);
@@ -205,15 +206,15 @@ impl Membership {
         }
     }
 
-    /// Takes over the placements of the nodes that this one replaces, in broker groups with a leader. In others it would get an
+    /// Takes over the placements of the nodes that this one replaces, in broker groups that [`may_grow`]. In others it would get an
     /// empty replica that nothing fills.
     async fn take_over_placements(
         &self,
         predecessors: &[NodeId],
-        is_led: impl Fn(RaftGroupId) -> bool,
+        status: &ClusterStatus,
     ) -> Result<(), RequestError> {
         let catalog = self.router.catalog.latest();
-        for (group, placement) in catalog.placements.iter().filter(|(group, _)| is_led(**group)) {
+        for (group, placement) in catalog.placements.iter().filter(|(group, _)| may_grow(status, **group)) {
             if !placement.contains(&self.router.id) && predecessors.iter().any(|id| placement.contains(id)) {
                 let place = MetaAction::Place { group: *group, node: self.router.id, placed: true };
                 self.router.change(place, Instant::now() + STEP_WITHIN).await?;

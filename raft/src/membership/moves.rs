@@ -54,6 +54,17 @@ pub(crate) fn is_moving(nodes: usize, voters: &[NodeId]) -> bool {
     nodes.is_multiple_of(2) || (nodes == 3 && (1..3).contains(&voters.len()))
 }
 
+/// Whether a node may be added to the placement of a broker group. That ends the tickets of slow founders (see
+/// [`decisions::may_found`]), so a quorum must be able to vote without them. A leader alone does not prove this: it keeps its
+/// lease for a moment after a follower has stopped.
+pub(super) fn may_grow(status: &ClusterStatus, group: RaftGroupId) -> bool {
+    status_of(status, group).is_some_and(|group| {
+        let able = group.replicas.iter().filter(|replica| replica.role != ROLE_REJOINING);
+        let voting = able.filter(|replica| group.voters.contains(&replica.node)).count();
+        group.leader.is_some() && 2 * voting > group.voters.len()
+    })
+}
+
 /// The progress of a new replica that lacks too much to get a vote. `None` if it can get one.
 fn progress_before_vote(status: &GroupStatus, node: NodeId) -> Option<Move> {
     let Some(replica) = status.replicas.iter().find(|replica| replica.node == node) else {
@@ -154,6 +165,9 @@ impl Membership {
         let place = MetaAction::Place { group, node, placed: true };
         if !is_placed {
             self.check_space(status, |id| usize::from(id == node && !status.has_data(node, group)))?;
+            if !may_grow(status, group) {
+                self.until_may_grow(group, until()).await?;
+            }
             self.router.change(place.clone(), until()).await.and_then(done)?;
         }
         self.change_replica(group, node, true, until()).await?;
@@ -163,6 +177,17 @@ impl Membership {
         // This fails if the node is removed, and makes a running removal check again: see `removal.rs`.
         self.router.change(place, until()).await.and_then(done)?;
         Ok(None)
+    }
+
+    /// Waits until a broker group [`may_grow`], for example through an election.
+    async fn until_may_grow(&self, group: RaftGroupId, deadline: Instant) -> Result<(), RequestError> {
+        while Instant::now() + ASK_AGAIN_AFTER < deadline {
+            sleep(ASK_AGAIN_AFTER).await;
+            if may_grow(&self.reports.status().await, group) {
+                return Ok(());
+            }
+        }
+        Err(RequestError::NoLeader { group })
     }
 
     /// Gives a replica to a node that is to vote in a placed broker group, if the group then has at most three. Returns the
@@ -179,8 +204,6 @@ impl Membership {
         let until = || deadline.min(Instant::now() + STEP_WITHIN);
         let status = self.reports.status().await;
         let led = |id: RaftGroupId| status_of(&status, id).filter(|known| known.leader.is_some());
-        // Only a leader proves that the broker group was founded. If its placement changed before that, it would never start: see
-        // `decisions::may_found`.
         let known = led(group).ok_or(RequestError::NoLeader { group })?;
         // A replica that exists can get its vote without `meta`.
         if known.voters.contains(&node) || (was_placed && led(RaftGroupId::META).is_none()) {

@@ -199,6 +199,45 @@ async fn a_replica_of_a_removed_node_moves_to_a_free_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_move_waits_for_a_founder_that_the_quorum_needs() {
+    let mut cluster = Cluster::start(5, 1).await;
+    let founders = [3, 4, 5].map(NodeId);
+    let added = cluster.node(1).cluster().add_groups(1, Some(founders.to_vec()), test_deadline()).await;
+    let group = added.expect("a broker group with a leader")[0];
+    for id in [3, 4, 5] {
+        cluster.until("it has the first entries", id, group, |replica| replica.applied_index > 0).await;
+    }
+    let leader = cluster.node(3).leader_of(group).unwrap_or(NodeId(3));
+    let followers: Vec<u64> = founders.iter().filter(|id| **id != leader).map(|id| id.0).collect();
+    let (slow, gone) = (followers[0], followers[1]);
+
+    // This founder gets the data of a node that stopped before it used its ticket.
+    cluster.stop(slow).await;
+    std::fs::remove_dir_all(cluster.group_dir(slow, group)).expect("removed");
+    let file = cluster.options(slow).data.join("node.json");
+    let mut identity: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&file).expect("read")).expect("JSON");
+    identity["tickets"] = serde_json::json!({ group.0.to_string(): [3, 4, 5] });
+    std::fs::write(&file, identity.to_string()).expect("written");
+
+    // The leader keeps its lease for a moment, so the broker group does not count as lost yet.
+    cluster.stop(gone).await;
+    let step = || Instant::now() + Duration::from_secs(2);
+    let early = cluster.node(1).cluster().move_replica(group, NodeId(gone), NodeId(1), step()).await;
+    assert_eq!(cluster.node(1).catalog().placements[&group], founders.into(), "{early:?}");
+
+    cluster.start_node(slow).await;
+    let deadline = test_deadline();
+    loop {
+        match cluster.node(1).cluster().move_replica(group, NodeId(gone), NodeId(1), step()).await {
+            Ok(progress) if progress.done => break,
+            unfinished => assert!(Instant::now() < deadline, "{unfinished:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_of_two_voters_is_replaced_when_it_is_removed() {
     let mut cluster = Cluster::start(4, 1).await;
     let group = placed(&cluster).await;
