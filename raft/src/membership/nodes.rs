@@ -450,6 +450,12 @@ mod tests {
         until("the cluster is not complete", is_complete).await;
         let all = members.iter().map(|info| info.id).collect();
         let group = cluster.add_groups(1, Some(all), test_deadline()).await.unwrap()[0];
+        // Two founders elect a leader. `remove_member` changes the placement, and would end the unused ticket of the third.
+        let votes = |node: &Node| {
+            let replica = node.cluster().router.group(group);
+            replica.is_ok_and(|replica| !replica.recovery.bars_votes() && replica.voters().len() == 3)
+        };
+        until("a founder has no vote", || nodes.iter().all(votes)).await;
         nodes[2].drain(test_deadline()).await;
         cluster.remove_member(removed, test_deadline()).await.unwrap();
         until("node 3 is still a member", || cluster.router.nodes().len() == 2).await;
