@@ -1,5 +1,6 @@
 //! Tests the command line, and the cleanup after a kill.
 
+use std::fs::DirEntry;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -180,7 +181,12 @@ fn a_tool_that_is_killed_anywhere_on_the_way_up_leaves_nothing_that_heal_does_no
         let tool = Tool::new();
         let child = tool.spawn(&tool.up("namespaces", &template()));
         let id = until("the state file is there", || tool.id());
-        std::thread::sleep(Duration::from_millis(moment_ms));
+        // On a busy machine the first namespace may come after any fixed time, so the later moments count from it.
+        if moment_ms > 0 {
+            let is_ours = |entry: &DirEntry| entry.file_name().to_string_lossy().contains(&id);
+            until("the first namespace", || std::fs::read_dir("/run/netns").ok()?.flatten().find(is_ours));
+            std::thread::sleep(Duration::from_millis(moment_ms - 40));
+        }
         kill(child);
         let healed = tool.run(&["heal", "-o", "json"]);
         assert!(healed.status.success(), "after {moment_ms} ms: {healed:?}");
