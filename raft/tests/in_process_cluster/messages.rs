@@ -404,6 +404,9 @@ async fn a_replica_serves_pulls_of_what_it_has_applied_and_of_nothing_else() {
 async fn an_id_that_tells_when_it_was_made_is_found_by_the_time_of_storage() {
     let cluster = Cluster::start(1, 2).await;
     let topic = cluster.topic("orders", TopicType::Normal, 4).await;
+    // An id is made before its send. A search does not find a message that was stored seconds before that time.
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
+    let born_ms = now.as_secs() * 1000 - 2000;
     for i in 0..40 {
         // Without an id for deduplication, the deduplication window does not know the message.
         let unknown = Publish { dedup: 0, ..message(&topic, i % 4, &format!("m{i}"), None) };
@@ -411,8 +414,6 @@ async fn an_id_that_tells_when_it_was_made_is_found_by_the_time_of_storage() {
             .clone()
             .expect("committed");
     }
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
-    let born_ms = now.as_secs() * 1000 - 2000;
     let query = |id: &str, born_ms| MessageQuery {
         topic: topic.clone(),
         by: By::Id { id: id.to_owned(), dedup: 1, hash: 1, born_ms, half: None },

@@ -1,6 +1,7 @@
 //! Pulls and searches after retention: deleted messages are not found, and a pull continues after them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use machine::catalog::Topic;
 use machine::hash::{hash64, id_hash};
@@ -9,6 +10,7 @@ use machine::request::{CompactedKey, Filter, Publish, PublishOptions};
 use raft::node::MessageQuery;
 use store::record::MessageRecord;
 use testkit::{Cluster, test_deadline};
+use tokio::time::{Instant, sleep};
 
 use crate::snapshots::retention::{eager, let_go, until_deleted};
 use crate::snapshots::tier::{Bucket, tiered, tiered_topic};
@@ -84,6 +86,19 @@ async fn publish(cluster: &Cluster, message: Publish) {
     cluster.node(1).messages().publish_to(vec![message], test_deadline()).await.remove(0).expect("committed");
 }
 
+/// Waits until `count` messages have entered the first queue.
+async fn until_queued(cluster: &Cluster, topic: &Topic, count: u64) {
+    let deadline = test_deadline();
+    loop {
+        let states = cluster.node(1).offsets().cursors(topic, None, test_deadline()).await;
+        if states.expect("the states")[0].state.end >= count {
+            return;
+        }
+        assert!(Instant::now() < deadline, "a delayed message is not released");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_id_is_found_in_a_pack() {
     let cluster = Cluster::with_short_log(1, tiered(&Arc::new(Bucket::default()))).await;
@@ -115,6 +130,8 @@ async fn delayed_messages_are_found_after_their_records_were_relocated() {
         let record = MessageRecord { keys: vec!["k".into()], due_ms, ..record }.encode();
         let options = PublishOptions { key_hashes, due_ms, ..PublishOptions::default() };
         publish(&cluster, Publish { options, record, ..plain }).await;
+        // A message that is already due at its commit enters the queue at once, and would overtake one that still waits.
+        until_queued(&cluster, &topic, number + 1).await;
     }
     cluster.send(1, &junk, 10..400).await;
     let_go(&cluster, &junk).await;

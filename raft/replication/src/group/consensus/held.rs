@@ -64,17 +64,20 @@ mod tests {
     #[tokio::test]
     async fn a_held_append_is_due_in_time_however_often_it_is_replaced() {
         let (mut held, begun) = (Held::default(), Instant::now());
-        held.hold(0);
-        for append in 1.. {
+        let mut newest = 0_u64;
+        held.hold(newest);
+        loop {
+            // Before the wait, because after a pause of this thread the first wait is also the last.
+            newest += 1;
+            held.hold(newest);
             tokio::select! {
                 biased;
                 () = held.due() => break,
                 () = tokio::task::yield_now() => {}
             }
-            held.hold(append);
         }
         assert!(begun.elapsed() >= COMMIT_HELD_MAX);
-        assert!(held.take().is_some_and(|append| append > 0), "the newest one is sent");
+        assert_eq!(held.take(), Some(newest), "the newest one is sent");
     }
 
     #[tokio::test]
