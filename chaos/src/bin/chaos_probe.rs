@@ -6,7 +6,7 @@
 //! | `pid` | its process number |
 //! | `wall` | milliseconds since the Unix epoch |
 //! | `monotonic` | milliseconds since its start |
-//! | `dial ADDRESS` | `ok MILLISECONDS` if the probe there answers within a second, otherwise an error |
+//! | `dial ADDRESS [SECONDS]` | `ok MILLISECONDS` if the probe there answers in that time (default: 1), otherwise an error |
 //! | `write FILE TEXT` | appends to a file in its directory, without a sync |
 //! | `fill FILE BYTES` | appends this number of bytes, without a sync |
 //! | `blob BYTES` | a line of this length |
@@ -26,7 +26,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 const PORT: u16 = 7100;
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The received datagrams that are not marks.
 static DATAGRAMS: AtomicU64 = AtomicU64::new(0);
@@ -94,11 +93,13 @@ fn answer(line: &str, directory: &Path, born: Instant) -> io::Result<String> {
     }
 }
 
-fn dial(address: &str) -> io::Result<Duration> {
+fn dial(arguments: &str) -> io::Result<Duration> {
+    let (address, seconds) = arguments.split_once(' ').unwrap_or((arguments, "1"));
+    let patience = Duration::from_secs(seconds.parse().map_err(io::Error::other)?);
     let began = Instant::now();
     let address: SocketAddr = format!("{address}:{PORT}").parse().map_err(io::Error::other)?;
-    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let stream = TcpStream::connect_timeout(&address, patience)?;
+    stream.set_read_timeout(Some(patience))?;
     (&stream).write_all(b"pid\n")?;
     let mut line = String::new();
     BufReader::new(&stream).read_line(&mut line)?;

@@ -7,22 +7,34 @@ use testkit::{PATIENCE, skipped};
 
 use crate::faults::probe::{MACHINES, answers, ask_within, cluster, installed, machines, template, until};
 
+/// The wait for an answer that must not come. One that must come gets [`PATIENCE`]: a busy machine can take longer than this.
+const SILENCE: Duration = Duration::from_secs(1);
+
 /// Whether a node, or this host (0), can connect to another one, send a query and get the answer.
-fn talks(cluster: &Cluster, from: usize, to: usize) -> bool {
+fn talks(cluster: &Cluster, from: usize, to: usize, within: Duration) -> bool {
     let address = cluster.node(to).address();
     match from {
-        0 => ask_within(address, "pid", Duration::from_secs(1)).is_some(),
+        0 => ask_within(address, "pid", within).is_some(),
         from => {
             let asker = cluster.node(from).address();
-            let answer = ask_within(asker, &format!("dial {address}"), Duration::from_secs(5));
+            let answer =
+                ask_within(asker, &format!("dial {address} {}", within.as_secs()), within + PATIENCE);
             answer.unwrap_or_else(|| panic!("this host does not reach node {from}")).starts_with("ok")
         }
     }
 }
 
-/// All pairs that can communicate. A connection needs both directions.
-fn pairs(cluster: &Cluster) -> Vec<(usize, usize)> {
-    [(1, 2), (1, 3), (2, 3)].into_iter().filter(|(one, other)| talks(cluster, *one, *other)).collect()
+/// Asserts that these pairs can communicate, and no others. A connection needs both directions.
+#[track_caller]
+fn assert_pairs(cluster: &Cluster, expected: &[(usize, usize)], when: &str) {
+    let nodes = cluster.nodes().len();
+    let reached: Vec<(usize, usize)> = (1..=nodes)
+        .flat_map(|one| (one + 1..=nodes).map(move |other| (one, other)))
+        .filter(|pair| {
+            talks(cluster, pair.0, pair.1, if expected.contains(pair) { PATIENCE } else { SILENCE })
+        })
+        .collect();
+    assert_eq!(reached, expected, "{when}");
 }
 
 const ALL: [(usize, usize); 3] = [(1, 2), (1, 3), (2, 3)];
@@ -31,17 +43,17 @@ const ALL: [(usize, usize); 3] = [(1, 2), (1, 3), (2, 3)];
 fn partitions_cut_what_they_say_and_nothing_else() {
     let root = tempfile::tempdir().unwrap();
     let Some(cluster) = machines(root.path(), &template()) else { return };
-    assert_eq!(pairs(&cluster), ALL);
+    assert_pairs(&cluster, &ALL, "at the start");
     for (fault, nodes, left) in [
         ("partition:shape=isolate", &[2][..], &[(1, 3)][..]),
         ("partition:shape=split", &[1, 3], &[(1, 3)]),
         ("partition:shape=bridge", &[2], &[(1, 2), (2, 3)]),
     ] {
         let Some(guard) = installed(&cluster, fault, nodes) else { return };
-        assert_eq!(pairs(&cluster), left, "{fault}");
-        assert!((1..=3).all(|node| talks(&cluster, 0, node)), "clients are not cut off");
+        assert_pairs(&cluster, left, fault);
+        assert!((1..=3).all(|node| talks(&cluster, 0, node, PATIENCE)), "clients are not cut off");
         guard.heal().expect("healed");
-        assert_eq!(pairs(&cluster), ALL, "after {fault}");
+        assert_pairs(&cluster, &ALL, &format!("after {fault}"));
     }
 }
 
@@ -51,11 +63,11 @@ fn partitions_that_overlap_heal_in_any_order() {
     let Some(cluster) = machines(root.path(), &template()) else { return };
     let Some(first) = installed(&cluster, "partition:shape=isolate", &[1]) else { return };
     let second = installed(&cluster, "partition:shape=bridge", &[3]).expect("the first was");
-    assert_eq!(pairs(&cluster), [(2, 3)]);
+    assert_pairs(&cluster, &[(2, 3)], "both partitions");
     drop(first);
-    assert_eq!(pairs(&cluster), [(1, 3), (2, 3)]);
+    assert_pairs(&cluster, &[(1, 3), (2, 3)], "the bridge");
     drop(second);
-    assert_eq!(pairs(&cluster), ALL);
+    assert_pairs(&cluster, &ALL, "all is healed");
 }
 
 /// A cut of one direction is only visible with datagrams: a connection needs both.
@@ -100,9 +112,10 @@ fn a_black_hole_swallows_clients_too() {
     let root = tempfile::tempdir().unwrap();
     let Some(cluster) = machines(root.path(), &template()) else { return };
     let Some(guard) = installed(&cluster, "partition:shape=isolate,clients=true", &[3]) else { return };
-    assert_eq!([1, 2, 3].map(|node| talks(&cluster, 0, node)), [true, true, false]);
+    let waits = [(1, PATIENCE), (2, PATIENCE), (3, SILENCE)];
+    assert_eq!(waits.map(|(node, within)| talks(&cluster, 0, node, within)), [true, true, false]);
     drop(guard);
-    until("the host reaches node 3 again", || talks(&cluster, 0, 3).then_some(()));
+    until("the host reaches node 3 again", || talks(&cluster, 0, 3, SILENCE).then_some(()));
 }
 
 #[test]
@@ -134,7 +147,7 @@ fn loss_loses_some_of_many() {
 fn round_trips(cluster: &Cluster, node: usize) -> Duration {
     let once = || {
         let began = Instant::now();
-        talks(cluster, 0, node).then(|| began.elapsed())
+        talks(cluster, 0, node, PATIENCE).then(|| began.elapsed())
     };
     (0..6).filter_map(|_| once()).min().unwrap_or_else(|| panic!("node {node} does not answer"))
 }
@@ -159,14 +172,14 @@ fn delays_add_up_and_heal_one_by_one() {
     until_quicker(&cluster, 1, Duration::from_millis(100));
     // Partitions must also affect delayed nodes.
     let cut = installed(&cluster, "partition:shape=bridge", &[3]).expect("partitions work where delays do");
-    assert_eq!(pairs(&cluster), [(1, 3), (2, 3)]);
+    assert_pairs(&cluster, &[(1, 3), (2, 3)], "the bridge");
     drop(cut);
     drop(first);
     let once = until_quicker(&cluster, 2, Duration::from_millis(360));
     assert!(once >= Duration::from_millis(180), "{once:?}");
     drop(second);
     until_quicker(&cluster, 2, Duration::from_millis(100));
-    assert_eq!(pairs(&cluster), ALL);
+    assert_pairs(&cluster, &ALL, "all is healed");
 }
 
 /// Tests that large segments and checksums that the kernel leaves to the network card arrive intact.
@@ -213,11 +226,7 @@ fn on_a_ring_of_five_everybody_reaches_two_others() {
         answers(node.address());
     }
     let Some(guard) = installed(&cluster, "partition:shape=majorities-ring", &[1]) else { return };
-    let reached: Vec<(usize, usize)> = (1..=5)
-        .flat_map(|one| (one + 1..=5).map(move |other| (one, other)))
-        .filter(|(one, other)| talks(&cluster, *one, *other))
-        .collect();
-    assert_eq!(reached, [(1, 2), (1, 5), (2, 3), (3, 4), (4, 5)]);
+    assert_pairs(&cluster, &[(1, 2), (1, 5), (2, 3), (3, 4), (4, 5)], "the ring");
     drop(guard);
-    assert!(talks(&cluster, 1, 3));
+    assert!(talks(&cluster, 1, 3, PATIENCE));
 }
