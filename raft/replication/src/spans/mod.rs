@@ -101,6 +101,7 @@ pub struct Span(Box<Begun>);
 
 struct Begun {
     sink: Arc<dyn SpanSink>,
+    clock: WallClock,
     begun: Instant,
     /// The span without its end.
     span: EndedSpan,
@@ -114,6 +115,16 @@ impl Span {
         name: impl Into<String>,
         kind: SpanKind,
     ) -> Span {
+        Span::begin_by(WallClock::read(), sink, parent, name.into(), kind)
+    }
+
+    fn begin_by(
+        clock: WallClock,
+        sink: Arc<dyn SpanSink>,
+        parent: Option<SpanContext>,
+        name: String,
+        kind: SpanKind,
+    ) -> Span {
         let context = SpanContext {
             trace: parent.map_or_else(|| platform::random().max(1), |parent| parent.trace),
             span: (platform::random() as u64).max(1),
@@ -122,7 +133,7 @@ impl Span {
         let span = EndedSpan {
             context,
             parent: parent.map_or(0, |parent| parent.span),
-            name: name.into(),
+            name,
             kind,
             begun_ns: 0,
             ended_ns: 0,
@@ -130,7 +141,7 @@ impl Span {
             links: Vec::new(),
             error: None,
         };
-        Span(Box::new(Begun { sink, begun: Instant::now(), span }))
+        Span(Box::new(Begun { sink, clock, begun: Instant::now(), span }))
     }
 
     /// Its id.
@@ -140,7 +151,7 @@ impl Span {
 
     /// The trace scope for its children.
     pub fn trace_scope(&self) -> TraceScope {
-        TraceScope::new(self.0.sink.clone(), self.context())
+        TraceScope(Arc::new(Under { sink: self.0.sink.clone(), clock: self.0.clock, span: self.context() }))
     }
 
     /// Sets its start.
@@ -164,17 +175,17 @@ impl Span {
     }
 
     fn end(mut self, ended: Instant) {
-        self.0.span.ended_ns = unix_ns(ended);
+        self.0.span.ended_ns = self.0.clock.unix_ns(ended);
     }
 }
 
 impl Drop for Span {
     fn drop(&mut self) {
-        let Begun { sink, begun, span } = &mut *self.0;
+        let Begun { sink, clock, begun, span } = &mut *self.0;
         if span.ended_ns == 0 {
-            span.ended_ns = unix_ns(Instant::now());
+            span.ended_ns = clock.unix_ns(Instant::now());
         }
-        span.begun_ns = unix_ns(*begun).min(span.ended_ns);
+        span.begun_ns = clock.unix_ns(*begun).min(span.ended_ns);
         let empty = EndedSpan {
             name: String::new(),
             attributes: Vec::new(),
@@ -186,11 +197,26 @@ impl Drop for Span {
     }
 }
 
-/// The wall clock's time at `then`, in nanoseconds since 1970.
-fn unix_ns(then: Instant) -> u64 {
-    let ago = Instant::now().saturating_duration_since(then);
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    since.saturating_sub(ago).as_nanos() as u64
+/// One reading of the wall clock, which a span shares with its children. A thread can be paused between the readings of two
+/// clocks. With a reading for each time, that pause would change durations, and move a child outside of its parent.
+#[derive(Clone, Copy)]
+struct WallClock {
+    read_at: Instant,
+    since_1970: Duration,
+}
+
+impl WallClock {
+    fn read() -> WallClock {
+        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+        WallClock { read_at: Instant::now(), since_1970 }
+    }
+
+    /// The time at `then`, in nanoseconds since 1970.
+    fn unix_ns(self, then: Instant) -> u64 {
+        let later = then.saturating_duration_since(self.read_at);
+        let earlier = self.read_at.saturating_duration_since(then);
+        (self.since_1970 + later).saturating_sub(earlier).as_nanos() as u64
+    }
 }
 
 /// The current span of a traced request. New spans become its children. Cheap to clone.
@@ -199,13 +225,14 @@ pub struct TraceScope(Arc<Under>);
 
 struct Under {
     sink: Arc<dyn SpanSink>,
+    clock: WallClock,
     span: SpanContext,
 }
 
 impl TraceScope {
     /// A scope below a span, which may be on another node.
     pub fn new(sink: Arc<dyn SpanSink>, span: SpanContext) -> TraceScope {
-        TraceScope(Arc::new(Under { sink, span }))
+        TraceScope(Arc::new(Under { sink, clock: WallClock::read(), span }))
     }
 
     /// The parent of new spans.
@@ -215,7 +242,7 @@ impl TraceScope {
 
     /// Starts a span.
     pub fn child(&self, name: impl Into<String>, kind: SpanKind) -> Span {
-        Span::begin(self.0.sink.clone(), Some(self.0.span), name, kind)
+        Span::begin_by(self.0.clock, self.0.sink.clone(), Some(self.0.span), name.into(), kind)
     }
 
     /// Records a span that has already ended.
@@ -288,7 +315,26 @@ mod tests {
         assert_eq!((child.context.trace, child.parent), (parent.trace, parent.span));
         assert_eq!((&*child.name, request.parent), ("child", 0));
         assert_eq!(child.attributes, [("count", Value::Number(3))]);
-        assert!(request.begun_ns <= child.begun_ns + 1_000_000 && child.begun_ns <= child.ended_ns);
+        assert!(
+            [request.begun_ns, child.begun_ns, child.ended_ns, request.ended_ns].is_sorted(),
+            "{spans:?}"
+        );
+    }
+
+    #[test]
+    fn the_spans_of_a_request_agree_on_every_moment() {
+        let kept = Arc::new(Kept::default());
+        let ended = Instant::now();
+        let begun = ended.checked_sub(Duration::from_millis(7)).unwrap();
+        let request = Span::begin(kept.clone(), None, "request", SpanKind::Server);
+        for _ in 0..100 {
+            request.trace_scope().was("part", (begun, ended), &[]);
+        }
+        let spans = kept.0.lock().unwrap().clone();
+        assert_eq!(spans.len(), 100);
+        for span in &spans {
+            assert_eq!((span.begun_ns, span.ended_ns), (spans[0].begun_ns, spans[0].begun_ns + 7_000_000));
+        }
     }
 
     #[tokio::test]
@@ -299,11 +345,13 @@ mod tests {
             let _span = current().expect("a trace scope").child("wait", SpanKind::Client);
             std::future::pending::<()>().await;
         };
-        let given_up =
-            tokio::time::timeout(Duration::from_millis(10), within(Some(trace_scope), waiting)).await;
+        let mut request = Box::pin(within(Some(trace_scope), waiting));
+        assert!(futures::poll!(&mut request).is_pending());
+        // The span runs now, so the whole wait is a part of it.
+        let given_up = tokio::time::timeout(Duration::from_millis(10), request).await;
         assert!(given_up.is_err());
         let spans = kept.0.lock().unwrap();
         assert_eq!((spans.len(), spans[0].context.trace, spans[0].parent), (1, 1, 2));
-        assert!(spans[0].ended_ns >= spans[0].begun_ns + 5_000_000, "{spans:?}");
+        assert!(spans[0].ended_ns >= spans[0].begun_ns + 10_000_000, "{spans:?}");
     }
 }
