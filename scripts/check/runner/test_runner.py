@@ -88,6 +88,14 @@ class Lists(unittest.TestCase):
         self.assertEqual([step.name for step in touched(BEFORE_RELEASE, ["deploy/helm/ledgermq/values.yaml"])], ["deploy", "kubernetes"])
         self.assertEqual(touched(BEFORE_RELEASE, ["README.md"]), [])
 
+    def test_a_step_with_paths_runs_when_its_own_script_changes(self):
+        for step in (step for step in BEFORE_RELEASE if step.paths):
+            scripts = [word for word in step.command.split() if (process.ROOT / word).is_file()]
+            # The first list runs its own scripts for every commit.
+            for script in (script for script in scripts if not any(script in first.command for first in EVERY_COMMIT)):
+                with self.subTest(script):
+                    self.assertIn(step.name, [chosen.name for chosen in touched(BEFORE_RELEASE, [script])])
+
     def test_each_path_of_a_step_exists(self):
         for step in BEFORE_RELEASE:
             for path in step.paths:
