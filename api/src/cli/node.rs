@@ -45,21 +45,18 @@ impl NodeArgs {
         self.output.output == Format::Json
     }
 
-    /// Runs the node. Prints its `welcome` when it listens, or its addresses as JSON when it is ready.
+    /// Runs the node. Prints its `welcome`, or its addresses as JSON, when it is ready: scripts send their first request at once.
     pub async fn run(self, options: Options, welcome: Option<String>) -> Result<(), Failure> {
-        let addresses = self.prints_json().then(|| addresses(&options).to_string());
+        let announcement = self.prints_json().then(|| addresses(&options).to_string()).or(welcome);
         let has_users = options.access.enabled;
-        let announce = |node: &Node| match (addresses, welcome) {
-            (Some(addresses), _) => {
-                let node = node.clone();
-                tokio::spawn(async move {
-                    if is_ready(&node, has_users).await {
-                        print(&addresses);
-                    }
-                });
-            }
-            (None, Some(welcome)) => print(&welcome),
-            (None, None) => {}
+        let announce = |node: &Node| {
+            let Some(announcement) = announcement else { return };
+            let node = node.clone();
+            tokio::spawn(async move {
+                if is_ready(&node, has_users).await {
+                    print(&announcement);
+                }
+            });
         };
         boot::run(options, announce, self.lifetime.ended()).await
     }
