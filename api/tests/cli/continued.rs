@@ -106,3 +106,28 @@ fn an_export_starts_again_after_its_delete_markers_or_with_other_options() {
     node.fails(0, "ledgermq topic export values --out a", &["starting again"]);
     assert_eq!(node.run("cat a*").lines().count(), 1);
 }
+
+#[test]
+fn an_import_continues_only_if_nothing_has_changed_above_a_refused_line() {
+    let node = Node::start();
+    let write = |first: &str, tags: [&str; 2]| {
+        let tagged = tags.map(|tag| json!({ "body": tag, "tag": tag }));
+        node.write("rows", [json!({ "body": first }), json!({ "body": "2" })].into_iter().chain(tagged));
+    };
+    let import = "ledgermq topic import t --from-file rows";
+    node.run("ledgermq topic create t --queues 1");
+    write("1", ["3|", "4|"]);
+    node.fails(1, import, &["line 3 "]);
+    write("changed", ["3", "4"]);
+    node.fails(1, import, &["begins with other messages"]);
+
+    // The run that continues is refused, too.
+    write("1", ["3", "4|"]);
+    node.fails(1, import, &["line 4 "]);
+    write("1", ["changed", "4"]);
+    node.fails(1, import, &["begins with other messages"]);
+
+    write("1", ["3", "4"]);
+    node.run(import);
+    assert_eq!(node.bodies("t"), ["1", "2", "3", "4"]);
+}

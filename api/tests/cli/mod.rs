@@ -33,6 +33,7 @@ mod released;
 mod remarks;
 mod shell;
 mod size_limit;
+mod stored_again;
 mod temporary;
 mod tls;
 mod top;

@@ -42,7 +42,9 @@ pub struct State {
     pub left_out: u64,
     /// The number of messages after them that may be stored.
     pub in_doubt: usize,
-    /// When those were first sent, in milliseconds since 1970. `None` in the state of an older command.
+    /// The input above the line that the broker has refused last. It is stored, and a change in it would give its messages other ids.
+    pub above_refused: Option<Prefix>,
+    /// When the messages in doubt were first sent, in milliseconds since 1970. `None` in the state of an older command.
     pub sent_unix_ms: Option<i64>,
     /// For each queue, an offset before which those messages are not.
     pub ends: Vec<u64>,
@@ -50,6 +52,9 @@ pub struct State {
     #[serde(default)]
     pub last: LastSeen,
 }
+
+/// The first messages of an input: their number, and their digest.
+pub type Prefix = (u64, u64);
 
 /// The locked file with a [`State`].
 pub struct StateFile {
@@ -107,8 +112,23 @@ pub struct Ids {
     pub fields_digest: u64,
     /// The number of messages whose id an earlier one had.
     pub renamed: u64,
-    /// Hashes of the latest ids, and of those before them.
-    seen: [HashSet<u64>; 2],
+    seen: Seen,
+}
+
+/// Hashes of the latest texts, and of those before them.
+#[derive(Default)]
+pub struct Seen([HashSet<u64>; 2]);
+
+impl Seen {
+    /// Notes a text, and returns whether it is new.
+    pub fn is_first(&mut self, text: &str) -> bool {
+        let Seen([latest, before]) = self;
+        if latest.len() >= IMPORT_IDS_MAX {
+            *before = std::mem::take(latest);
+        }
+        let hash = hash64(text.as_bytes());
+        latest.insert(hash) && !before.contains(&hash)
+    }
 }
 
 impl Ids {
@@ -131,7 +151,7 @@ impl Ids {
         let (new, renamed) = (derived(&self.salt), derived(&given));
         let kept = match given.is_empty() {
             true => new.clone(),
-            false if self.is_first(&given) => given,
+            false if self.seen.is_first(&given) => given,
             // A topic can have an id twice, as after `dlq resend`. The broker would not store the second message.
             false => {
                 self.renamed += u64::from(!self.renews);
@@ -142,12 +162,9 @@ impl Ids {
         [kept, new]
     }
 
-    fn is_first(&mut self, id: &str) -> bool {
-        if self.seen[0].len() >= IMPORT_IDS_MAX {
-            self.seen[1] = std::mem::take(&mut self.seen[0]);
-        }
-        let hash = hash64(id.as_bytes());
-        self.seen[0].insert(hash) && !self.seen[1].contains(&hash)
+    /// The messages so far.
+    pub fn prefix(&self) -> Prefix {
+        (self.count, self.digest)
     }
 }
 

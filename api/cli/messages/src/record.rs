@@ -60,7 +60,7 @@ pub struct Record {
     pub origin: Origin,
     /// Whether its line has [`EMPTY_BODY`].
     pub is_marked_empty: bool,
-    /// The topic and the id of the dead letter that its line describes.
+    /// The topic and the id of the dead letter that its line describes. In that topic its dedup property counts only with this id.
     pub dead_letter: Option<(String, String)>,
     /// The timer key of a message that was due. The broker stores it as a property, and replaces no timer.
     pub spent_timer_key: Option<String>,
@@ -150,6 +150,13 @@ impl Record {
     pub fn needs_compaction(&self) -> bool {
         let is_ordinary = self.origin != Origin::Written && (self.is_marked_empty || self.keys.is_empty());
         self.body.is_empty() && !is_ordinary
+    }
+
+    /// Makes a dead letter due at once if the topic takes only delayed messages. Its line has no delivery time.
+    pub fn fit_delay_topic(&mut self, sole_type: Option<v2::MessageType>) {
+        if self.dead_letter.is_some() && sole_type == Some(v2::MessageType::Delay) {
+            self.due.get_or_insert(Due::After(Duration::ZERO));
+        }
     }
 
     /// About the size of the message, in bytes.

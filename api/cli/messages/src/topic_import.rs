@@ -4,6 +4,7 @@
 //! in the topic for the messages of that call, and sends the others.
 
 mod in_doubt;
+mod prepare;
 mod resume;
 
 use std::path::{Path, PathBuf};
@@ -23,13 +24,13 @@ use wire::plural::{counted, counted_were};
 use wire::values::parse_duration;
 
 use self::resume::continues;
-use super::import_state::{Ids, State, StateFile};
+use super::import_state::{Ids, Prefix, Seen, State, StateFile};
 use super::input::{Input, InputArgs, Purpose, Row};
 use super::late_repeats::{DEFAULT_WINDOW, dedup_window, warn_of_doubles};
 use super::limits::FILE_BATCH_MAX;
 use super::record::{Due, EMPTY_BODY, Record, content_of, put_in_queue_order};
 use super::send::file::{continued, send_until_refused, with_advice};
-use super::send::transaction::end_transaction;
+use super::send::transaction::{end_transaction, is_left_open};
 use super::stored::{Description, StoredTopic};
 use super::work_file::with_suffix;
 
@@ -136,6 +137,8 @@ impl ImportArgs {
             found,
             producer,
             ids,
+            dedup_values: Seen::default(),
+            above: Vec::new(),
             state,
             file,
             window,
@@ -182,6 +185,10 @@ struct Import<'a> {
     found: Option<Description>,
     producer: Producer,
     ids: Ids,
+    /// The values of the topic's dedup property in the exported rows so far.
+    dedup_values: Seen,
+    /// The line of each message in doubt, and the input above it.
+    above: Vec<(u64, Prefix)>,
     state: State,
     file: Option<StateFile>,
     /// How long the broker recognizes a repeated message.
@@ -213,7 +220,9 @@ impl Import<'_> {
             }
             let deletion = rows.iter().find(|row| row.record.needs_compaction()).map(|row| row.line);
             self.args.check_deletion(deletion, &self.input, self.found.as_ref(), Failure::Failed)?;
-            rows.iter_mut().for_each(|row| _ = self.ids.assign(&mut row.record));
+            for row in &mut rows {
+                self.add_to_call(row);
+            }
             (self.state.in_doubt, self.state.sent_unix_ms) = (rows.len(), Some(now_unix_ms()));
             self.state.options = Some((self.args.input.shaping_options(), self.ids.fields_digest));
             if let Some(found) = self.found.as_ref().filter(|found| !found.cluster_id.is_empty()) {
@@ -240,13 +249,12 @@ impl Import<'_> {
             let all =
                 send_until_refused(&self.producer, messages, sent_as, timeout).await.map_err(|unsent| {
                     let (line, _) = facts[unsent.stored.iter().position(Option::is_none).unwrap_or(0)];
+                    self.note_refused(line);
                     with_advice(unsent.error, content, |error| Failure::topic_error(error, name))
                         .reworded(|text| format!("line {line} of {}: {text}", self.input.name))
                 })?;
             warn_of_doubles(&all, self.window);
-            // An older node begins a transaction, and so may have an earlier send of the message.
-            let is_open = |sent: &&Sent| is_half && sent.entry.transaction_id != sent.entry.message_id;
-            let open: Vec<&Sent> = all.iter().filter(is_open).collect();
+            let open: Vec<&Sent> = all.iter().filter(|sent| is_half && is_left_open(&sent.entry)).collect();
             for sent in &open {
                 let commit = v2::TransactionResolution::Commit;
                 end_transaction(&self.topic.router, name, &sent.entry, commit, timeout).await?;
@@ -254,6 +262,8 @@ impl Import<'_> {
             self.state.repeats += self.count_repeats(&facts, &all, !open.is_empty()).await?;
         }
         (self.state.done, self.state.digest, self.state.in_doubt) = (self.ids.count, self.ids.digest, 0);
+        self.state.above_refused = None;
+        self.above.clear();
         Ok(())
     }
 

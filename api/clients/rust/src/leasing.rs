@@ -45,7 +45,7 @@ impl Source {
                 tracing::warn!("{remark}");
             }
         }
-        if router.is_lite() {
+        if router.sole_type() == Some(v2::MessageType::Lite) {
             let text = format!("topic {} has lite topics, which a worker cannot read", router.topic);
             return Err(Error::new(ErrorKind::Invalid, text));
         }

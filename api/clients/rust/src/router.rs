@@ -28,8 +28,8 @@ pub struct Route {
     pub level: Option<u32>,
     /// The broker's remark about the topic, for people.
     pub remark: Option<String>,
-    /// Whether its messages are in lite topics.
-    pub is_lite: bool,
+    /// The type of its messages, unless it accepts several.
+    pub sole_type: Option<v2::MessageType>,
 }
 
 impl Broker {
@@ -45,9 +45,11 @@ impl Broker {
         let answer = self.answer(result)?;
         let (nodes, remark) = (vec![self.endpoint.clone()], remark(answer.status.as_ref()));
         ClientError::of_answer(answer.status)?;
-        let is_lite =
-            answer.message_queues.iter().any(|it| it.accept_message_types == [v2::MessageType::Lite as i32]);
-        let mut route = Route { nodes, leaders: Vec::new(), level, remark, is_lite };
+        let sole_type = answer.message_queues.iter().find_map(|queue| match queue.accept_message_types[..] {
+            [only] => v2::MessageType::try_from(only).ok(),
+            _ => None,
+        });
+        let mut route = Route { nodes, leaders: Vec::new(), level, remark, sole_type };
         for broker in answer.message_queues.into_iter().filter_map(|queue| queue.broker) {
             let Some(name) = broker.endpoints.as_ref().and_then(HostPort::of) else { continue };
             if broker.id == 0 && !route.leaders.contains(&name) {
@@ -103,9 +105,9 @@ impl Router {
         locked(&self.state).route.level
     }
 
-    /// Whether the last route was that of lite topics.
-    pub(crate) fn is_lite(&self) -> bool {
-        locked(&self.state).route.is_lite
+    /// The only type of messages that the topic accepted in the last route.
+    pub fn sole_type(&self) -> Option<v2::MessageType> {
+        locked(&self.state).route.sole_type
     }
 
     /// Reads the route, and returns its remark. From then on calls keep the route fresh.

@@ -10,7 +10,7 @@ use wire::plural::counted;
 use wire::properties::{ACKNOWLEDGE, TIMER_KEY};
 
 use super::report::with_counts;
-use super::transaction::end_transaction;
+use super::transaction::{end_transaction, is_left_open};
 use super::{SendArgs, TransactionEnd};
 use crate::record::Record;
 use crate::{late_repeats, work_queues};
@@ -23,6 +23,8 @@ pub struct Sending<'a> {
     ids: MessageIds,
     /// Whether the command is known to have a single message.
     is_alone: bool,
+    /// The only type of messages that the topic accepts.
+    sole_type: Option<v2::MessageType>,
     /// The number of messages that are stored.
     pub sent: u64,
     /// Those of them that the broker had already.
@@ -39,8 +41,18 @@ impl<'a> Sending<'a> {
         if let Some(option) = args.work_queue_option() {
             work_queues::require_everywhere(&broker, &args.topic, option).await?;
         }
-        let (ids, is_alone) = (MessageIds::new(), count == Some(1));
-        Ok(Sending { args, broker, producer, ids, is_alone, sent: 0, repeats: 0, has_remarked: false })
+        let (ids, is_alone, sole_type) = (MessageIds::new(), count == Some(1), producer.router().sole_type());
+        Ok(Sending {
+            args,
+            broker,
+            producer,
+            ids,
+            is_alone,
+            sole_type,
+            sent: 0,
+            repeats: 0,
+            has_remarked: false,
+        })
     }
 
     /// The messages of one call. They are new ones, even if the records were exported.
@@ -52,9 +64,19 @@ impl<'a> Sending<'a> {
         properties.extend(args.timer_key.clone().map(|key| (TIMER_KEY.to_owned(), key)));
         let message = |record| {
             let new = Record { message_id: self.ids.next(), born_unix_ms: None, born_host: None, ..record };
-            args.completed(new).into_message(&args.topic, args.transaction.is_some())
+            let mut new = args.completed(new);
+            new.fit_delay_topic(self.sole_type);
+            match new.dead_letter.is_some() && self.commits_dead_letters() {
+                true => new.into_committed(&args.topic),
+                false => new.into_message(&args.topic, args.transaction.is_some()),
+            }
         };
         records.into_iter().map(message).collect()
+    }
+
+    /// Whether the topic takes only transactions, and the user has begun none. The original of a dead letter was committed.
+    fn commits_dead_letters(&self) -> bool {
+        self.sole_type == Some(v2::MessageType::Transaction) && self.args.transaction.is_none()
     }
 
     /// Warns if these messages of a call may be stored twice.
@@ -93,6 +115,9 @@ impl<'a> Sending<'a> {
         let resolution = match args.transaction {
             Some(TransactionEnd::Commit) => Some(v2::TransactionResolution::Commit),
             Some(TransactionEnd::Rollback) => Some(v2::TransactionResolution::Rollback),
+            None if self.commits_dead_letters() && is_left_open(&sent.entry) => {
+                Some(v2::TransactionResolution::Commit)
+            }
             Some(TransactionEnd::LeaveOpen) | None => None,
         };
         if let Some(resolution) = resolution {

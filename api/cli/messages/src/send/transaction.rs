@@ -9,6 +9,12 @@ use proto::v2;
 use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
 
+/// Whether a message that was sent as committed still needs its commit. An older node begins a transaction, and so may have an earlier
+/// send of the message.
+pub fn is_left_open(entry: &v2::SendResultEntry) -> bool {
+    entry.transaction_id != entry.message_id
+}
+
 /// Ends the transaction of a half message. Like its send, this is repeated at any node until the timeout.
 pub async fn end_transaction(
     router: &Arc<Router>,

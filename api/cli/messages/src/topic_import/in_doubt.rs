@@ -143,7 +143,7 @@ fn compare(stored: &Record, row: &Record) -> Found {
 fn has_waited(record: &Record, sent_unix_ms: Option<i64>) -> bool {
     match record.due {
         Some(Due::At(unix_ms)) => sent_unix_ms.is_none_or(|sent| unix_ms > sent),
-        Some(Due::After(_)) => true,
+        Some(Due::After(delay)) => !delay.is_zero(),
         None => false,
     }
 }

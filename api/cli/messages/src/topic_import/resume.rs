@@ -18,17 +18,34 @@ impl Import<'_> {
         while self.ids.count < self.state.done
             && let Some(mut row) = self.input.row().await?
         {
-            self.ids.assign(&mut row.record);
+            self.prepare(&mut row.record);
         }
-        match (self.ids.count, self.ids.digest) == (self.state.done, self.state.digest) {
+        match self.ids.prefix() == (self.state.done, self.state.digest) {
             true => Ok(()),
-            false => {
-                Err(Failure::Failed(format!("{} begins with other messages than before", self.input.name))
-                    .advise(
-                        "use the same input and options, or delete the state file to import from the start",
-                    ))
-            }
+            false => Err(self.other_input()),
         }
+    }
+
+    /// Notes that the input above this line is stored. The user may correct the line itself, and those below it.
+    pub(super) fn note_refused(&mut self, line: u64) {
+        self.state.above_refused = self.above.iter().find(|(it, _)| *it == line).map(|(_, prefix)| *prefix);
+        if let Some(Err(failure)) = self.file.as_mut().map(|file| file.save(&self.state)) {
+            note(&format!("warning: change nothing above line {line} before you continue: {failure}"));
+        }
+    }
+
+    /// Refuses an input that has changed above a refused line. Call it after the messages in doubt are read.
+    fn check_above_refused(&self) -> Result<(), Failure> {
+        let mut read = self.above.iter().map(|(_, prefix)| *prefix).chain([self.ids.prefix()]);
+        match self.state.above_refused {
+            Some(stored) if !read.any(|prefix| prefix == stored) => Err(self.other_input()),
+            _ => Ok(()),
+        }
+    }
+
+    fn other_input(&self) -> Failure {
+        Failure::Failed(format!("{} begins with other messages than before", self.input.name))
+            .advise("use the same input and options, or delete the state file to import from the start")
     }
 
     /// Reads the messages that are in doubt, and sends those that the topic lacks.
@@ -38,9 +55,10 @@ impl Import<'_> {
         while call.rows.len() < self.state.in_doubt
             && let Some(mut row) = self.input.row().await?
         {
-            call.add(self.ids.assign(&mut row.record), row);
+            call.add(self.add_to_call(&mut row), row);
         }
         self.check_options().await?;
+        self.check_above_refused()?;
         let Some(found) = &self.found else { return self.send(call.rows).await };
         // Delayed messages first: one that becomes due meanwhile is then in its queue.
         if call.rows.iter().any(|row| row.record.due.is_some()) {

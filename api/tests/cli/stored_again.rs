@@ -1,0 +1,65 @@
+//! Exported messages are stored again, without options and whatever the topic's settings.
+
+use serde_json::json;
+use testkit::until;
+
+use super::shell::Node;
+
+#[test]
+fn exported_dead_letters_return_to_a_topic_of_delays_or_of_transactions() {
+    let node = Node::start();
+    for (kind, option) in [("delay", "--delay 100ms"), ("transaction", "--transaction commit")] {
+        node.run(&format!(
+            "for topic in {kind} {kind}-copy; do ledgermq topic create $topic --type {kind}; done
+             ledgermq group create {kind} --max-attempts 1; ledgermq send {kind} --body job --count 2 {option}
+             ledgermq receive {kind} -g {kind} --max 2 --wait 60s --nack"
+        ));
+        until("both dead letters", || node.stored(&format!("%DLQ%{kind}")) == 2);
+        node.run(&format!(
+            "ledgermq dlq export {kind} > letters
+             ledgermq send {kind} --from-file letters; ledgermq topic import {kind}-copy --from-file letters"
+        ));
+        for topic in [kind.to_owned(), format!("{kind}-copy")] {
+            let receive = format!("ledgermq receive {topic} -g {kind} --max 2 --wait 60s -o raw");
+            assert_eq!(node.run(&receive), "job\njob\n", "{topic}");
+        }
+        // A new message must still have the type of its topic.
+        node.write("new", [json!({ "body": "new" })]);
+        node.fails(1, &format!("ledgermq send {kind} --from-file new"), &["--type mixed"]);
+    }
+    assert_eq!(node.json("ledgermq transaction list")["transactions"], json!([]));
+
+    // The user's own options count.
+    node.run("ledgermq send transaction --from-file letters --transaction leave-open");
+    node.run("ledgermq send delay --from-file letters --delay 1h");
+    assert_eq!(node.json("ledgermq transaction list")["transactions"].as_array().unwrap().len(), 2);
+    assert_eq!(node.json("ledgermq timer list delay")["total"], 2);
+}
+
+#[test]
+fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported() {
+    let node = Node::start();
+    node.run(
+        "ledgermq send old --body '{i}' --count 3 --key 7 --property order=7; ledgermq topic export old --out rows",
+    );
+    for property in ["order", "KEYS"] {
+        node.run(&format!("ledgermq topic create {property} --dedup-property {property}"));
+        let import = format!("ledgermq topic import {property} --from-file rows");
+        assert_eq!(node.json(&import)["imported"], 3);
+        // The property still recognizes each of them, and a later send.
+        assert_eq!(node.json(&format!("{import} --new-ids"))["repeats"], 3);
+        node.run(&format!("ledgermq send {property} --body later --key 7 --property order=7"));
+        assert_eq!(node.stored(property), 3);
+    }
+
+    // The import knows the values that it had before an interruption.
+    let import = "ledgermq topic import continued --from-file - --state state";
+    node.run("ledgermq topic create continued --dedup-property order");
+    node.ends(1, &format!("(head -n 1 rows; echo nonsense) | {import}"));
+    node.run(&format!("cat rows | {import}"));
+    assert_eq!(node.stored("continued"), 3);
+
+    // Rows that a user has written are repeats of each other.
+    node.write("written", ["a", "b"].map(|body| json!({ "body": body, "order": "8" })));
+    assert_eq!(node.json("ledgermq topic import order --from-file written")["repeats"], 1);
+}
