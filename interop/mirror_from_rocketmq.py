@@ -44,6 +44,8 @@ BROKERS = {"broker-a": 10911, "broker-b": 10921}
 QUEUES = 4
 TOPICS = {"orders": "normal", "payments": "fifo"}
 GROUP = "billing"
+# Its pauses between retries.
+PAUSES_MS = [2000, 7000]
 RATE = 50
 START_SECONDS = 120
 SETTLED_SECONDS = 5
@@ -140,6 +142,9 @@ class RocketMq:
                  for topic, kind in TOPICS.items()}
         version = {"counter": 1, "stateVersion": 0, "timestamp": 1}
         (data / "config/topics.json").write_text(json.dumps({"dataVersion": version, "topicConfigTable": table}))
+        policy = {"type": "CUSTOMIZED", "customizedRetryPolicy": {"next": PAUSES_MS}}
+        groups = {GROUP: {"groupName": GROUP, "groupRetryPolicy": policy}}
+        (data / "config/subscriptionGroup.json").write_text(json.dumps({"dataVersion": version, "subscriptionGroupTable": groups}))
         settings = {"brokerClusterName": "old", "brokerName": name, "brokerId": 0, "listenPort": port, "brokerIP1": "127.0.0.1",
                     "namesrvAddr": f"127.0.0.1:{NAME_SERVER}", "storePathRootDir": data, "storePathCommitLog": data / "commitlog",
                     "mappedFileSizeCommitLog": 64 << 20, "waitTimeMillsInSendQueue": 3000}
@@ -217,6 +222,9 @@ def move(rocketmq, cluster, work, seconds, slow, programs):
         here = copy.committed(topic, number)
         if offset is not None and here != offset:
             found.append(f"{GROUP} is at offset {offset} of queue {number} of {topic} at RocketMQ, and at {here} here")
+    pauses = cluster.ask("group", "describe", GROUP)["retry"]
+    if pauses != ",".join(f"{ms // 1000}s" for ms in PAUSES_MS):
+        found.append(f"{GROUP} has the pauses {PAUSES_MS} at RocketMQ, and {pauses} here")
     read = sum(offset or 0 for offset in expected.values())
     acked = len(checks.acked(events))
     say(f"{acked} messages were sent, of which {GROUP} has read {read}: it continues here")

@@ -13,6 +13,7 @@ mod lenient;
 mod limits;
 mod message;
 mod names;
+mod retry_policy;
 mod server;
 pub mod source;
 

@@ -84,6 +84,8 @@ pub struct GroupConfig {
     pub consume_message_orderly: bool,
     /// Attempts before a message becomes a dead letter.
     pub retry_max_times: i64,
+    /// The pauses between them: a [`crate::retry_policy::Policy`]. An unknown form must not make the whole table unreadable.
+    pub group_retry_policy: serde_json::Value,
 }
 
 #[cfg(test)]

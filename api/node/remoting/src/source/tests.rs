@@ -89,7 +89,7 @@ fn answer(asked: &Frame, address: &str) -> (Fields, Bytes) {
         201 => table(
             r#"{"subscriptionGroupTable":{"billing":{"consumeMessageOrderly":true,"groupName":"billing",
             "retryMaxTimes":3},"unread_fifo":{"consumeMessageOrderly":true,"retryMaxTimes":5},
-            "unread":{"retryMaxTimes":7}}}"#,
+            "unread":{"retryMaxTimes":7,"groupRetryPolicy":{"customizedRetryPolicy":{"next":[300,900]},"type":"CUSTOMIZED"}}}}"#,
         ),
         30 => offset([BOUNDS[1], 0]),
         31 => offset([BOUNDS[0], 0]),
@@ -160,6 +160,7 @@ async fn a_named_consumer_group_is_copied_before_its_first_read() {
     let facts = source().await.describe(&link, &Catalog::default()).await.unwrap();
     let groups: Vec<_> = facts.groups.iter().map(|group| (group.name.as_str(), group.max_attempts)).collect();
     assert_eq!(groups, [("unread", 7)]);
+    assert_eq!(facts.groups[0].settings.retry, machine::settings::RetryPolicy::Levels(vec![300, 900]));
 }
 
 #[tokio::test]

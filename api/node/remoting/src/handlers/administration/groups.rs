@@ -9,10 +9,10 @@ use proto::admin::{CreateGroupRequest, DeleteGroupRequest, UpdateGroupRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::retry_policy::Policy;
 use super::topics::data_version;
 use super::{Call, check_listed, fastjson};
 use crate::commands::{Code, Refusal, Reply, consumers};
+use crate::retry_policy::Policy;
 
 /// The settings of a consumer group. Those that it lacks in a request keep the values that the tools assume.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

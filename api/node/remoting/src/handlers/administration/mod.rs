@@ -24,7 +24,6 @@ mod once;
 mod permissions;
 mod replace;
 pub mod reset;
-mod retry_policy;
 pub mod statistics;
 pub mod topics;
 pub mod users;

@@ -1,5 +1,6 @@
-//! The pauses between the attempts of a consumer group, in the form of the tools.
+//! The pauses between the attempts of a consumer group, in the form of RocketMQ and its tools.
 
+use machine::limits::{RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
 use machine::settings::RetryPolicy;
 use proto::admin;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ const EXPONENTIAL: &str = "EXPONENTIAL";
 /// A policy. Times are in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Policy {
+pub(crate) struct Policy {
     #[serde(skip_serializing_if = "Option::is_none")]
     customized_retry_policy: Option<Customized>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,7 +42,7 @@ impl Default for Exponential {
 }
 
 impl Policy {
-    pub(super) fn of(policy: &RetryPolicy) -> Policy {
+    pub(crate) fn of(policy: &RetryPolicy) -> Policy {
         match *policy {
             RetryPolicy::Levels(ref levels) => Policy {
                 customized_retry_policy: Some(Customized { next: levels.clone() }),
@@ -60,8 +61,26 @@ impl Policy {
         }
     }
 
+    /// The nearest policy that this cluster accepts, for a mirror. `None` if it names no pauses.
+    pub(crate) fn within_limits(self) -> Option<RetryPolicy> {
+        let admin::RetryPolicy { levels_ms, exponential } = self.asked().ok()??;
+        let pause = |ms: u64| ms.min(RETRY_PAUSE_MS_MAX);
+        let Some(admin::ExponentialRetry { initial_ms, max_ms, multiplier_percent }) = exponential else {
+            return Some(RetryPolicy::Levels(
+                levels_ms.into_iter().take(RETRY_LEVELS_MAX).map(pause).collect(),
+            ));
+        };
+        let policy = RetryPolicy::Exponential { initial_ms, max_ms: pause(max_ms), multiplier_percent };
+        if policy.check().is_ok() {
+            return Some(policy);
+        }
+        // A list can also hold the pauses of an unusual start or factor.
+        let pauses = (1..=RETRY_LEVELS_MAX as u16).map(|attempt| policy.pause_ms(attempt));
+        Some(RetryPolicy::Levels(pauses.collect()))
+    }
+
     /// The policy for the admin service. `None` if the tool names no pauses, as it does without the option.
-    pub(super) fn asked(self) -> Result<Option<admin::RetryPolicy>, Refusal> {
+    pub(crate) fn asked(self) -> Result<Option<admin::RetryPolicy>, Refusal> {
         match self.r#type.as_str() {
             CUSTOMIZED | "" => {
                 let levels = self.customized_retry_policy.map(|it| it.next).filter(|next| !next.is_empty());
