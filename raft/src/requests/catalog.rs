@@ -134,6 +134,7 @@ impl<'a> Topics<'a> {
     #[inline(never)]
     pub fn create_group(self, consumer: NewConsumerGroup, deadline: Instant) -> Reply<'a, ConsumerGroup> {
         Box::pin(async move {
+            self.until_begun(deadline).await;
             if consumer.settings.max_per_s.is_some() {
                 self.router.needs(FeatureLevel::WORK_QUEUES)?;
             }
@@ -216,9 +217,10 @@ impl<'a> Topics<'a> {
     }
 
     /// Waits until the catalog lists every broker group. Otherwise a topic created in the first moments of a cluster
-    /// would have queues in some of them only.
+    /// would be refused, or have queues in some of them only.
     async fn until_begun(&self, deadline: Instant) {
-        let last = self.router.groups.ids().map(|group| group.0).max().unwrap_or(0);
+        // A node serves clients before it has opened its replicas, and every cluster has a first broker group.
+        let last = self.router.groups.ids().map(|group| group.0).fold(1, u32::max);
         // After the deadline the topic is rejected, or gets queues in the broker groups that are listed.
         self.router.until_catalog(deadline, |catalog| catalog.last_group() >= last).await;
     }

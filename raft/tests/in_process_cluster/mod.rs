@@ -1,5 +1,6 @@
 //! Tests a cluster of nodes in one process, with real sockets and real disks.
 
+mod founding;
 mod joining;
 mod leaders;
 mod lost_seeds;
