@@ -55,7 +55,12 @@ impl<T: TableStore> Machine<T> {
         if let Some(rejected) = self.topic_is_closed(topic) {
             return Ok(rejected);
         }
-        if let Err(rejection) = self.check_all(leases, messages) {
+        // Only a hash of the content proves feature level 12. In older logs each result needs room.
+        let room = match messages[0].1.options.content {
+            0 => messages.len() as u64,
+            _ => self.room_for(messages)?,
+        };
+        if let Err(rejection) = self.check_all(leases, messages, room) {
             return Ok(Outcome::Rejected(rejection));
         }
         self.acknowledge(leases);
@@ -71,7 +76,7 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// Finds every reason for which [`Machine::publish`] could refuse one of the messages of an open topic.
-    fn check_all(&mut self, leases: &[LeaseRef], messages: &Messages) -> Result<(), Rejection> {
+    fn check_all(&mut self, leases: &[LeaseRef], messages: &Messages, room: u64) -> Result<(), Rejection> {
         let first = messages[0].1.message();
         for (_, command) in messages {
             let options = &command.options;
@@ -90,7 +95,7 @@ impl<T: TableStore> Machine<T> {
                 return Err(Rejection::Invalid(REPEATS_ITS_INPUT.into()));
             }
         }
-        self.check_backlog_of_step(&first, messages.len() as u64, leases)
+        self.check_backlog_of_step(&first, room, leases)
     }
 }
 

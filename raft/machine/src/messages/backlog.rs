@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use store::tables::TableStore;
 
-use crate::Machine;
-use crate::command::{LeaseRef, NewMessage};
+use crate::command::{LeaseRef, NewMessage, PublishCommand};
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
-use crate::request::Rejection;
+use crate::request::{PublishOptions, Rejection};
+use crate::{Machine, MachineFailure};
 
 /// The backlog of a topic in one broker group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,26 @@ impl<T: TableStore> Machine<T> {
         if backlog + more <= max { Ok(()) } else { Err(Rejection::Full(errors::backlog_full(max))) }
     }
 
-    /// Whether the topic of a step's first message has room for its `count` messages. A worker that replaces a job by another one in
+    /// The room that messages of one topic need if they are stored in this order. A repeat needs none, and neither does a message
+    /// that replaces a timer.
+    pub(super) fn room_for(&self, messages: &[(u32, PublishCommand)]) -> Result<u64, MachineFailure> {
+        let (mut room, mut is_taken) = (0, BTreeMap::new());
+        for (_, command) in messages {
+            let PublishOptions { backlog_max, timer_key, due_ms, .. } = command.options;
+            if backlog_max == 0 || self.earlier(&command.message()).is_some() {
+                continue;
+            }
+            let waits = due_ms.is_some_and(|due_ms| due_ms > self.progress.log_time_ms());
+            let replaces = match is_taken.insert(timer_key, timer_key != 0 && waits) {
+                Some(was_taken) => was_taken,
+                None => self.timer_with_key(command.queue.topic, timer_key)?.is_some(),
+            };
+            room += u64::from(!replaces);
+        }
+        Ok(room)
+    }
+
+    /// Whether the topic of a step's first message has room for `count` more. A worker that replaces a job by another one in
     /// the same topic must be able to continue when that topic is full. But that makes no room for other consumer groups.
     pub(super) fn check_backlog_of_step(
         &mut self,

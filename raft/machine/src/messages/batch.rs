@@ -17,13 +17,7 @@ impl<T: TableStore> Machine<T> {
         position: LogPosition,
     ) -> Result<Outcome, MachineFailure> {
         let first = messages[0].1.message();
-        let most = first.options.backlog_max;
-        let mut count = 0;
-        let counts = |message: &PublishCommand| most != 0 && self.earlier(&message.message()).is_none();
-        for (_, message) in messages.iter().filter(|(_, message)| counts(message)) {
-            count +=
-                u64::from(self.timer_with_key(message.queue.topic, message.options.timer_key)?.is_none());
-        }
+        let (most, count) = (first.options.backlog_max, self.room_for(messages)?);
         if (1..=most).contains(&count) && self.check_backlog(&first, count).is_err() {
             return Ok(Outcome::Rejected(Rejection::Full(errors::batch_above_backlog(count, most))));
         }
