@@ -1,9 +1,13 @@
 //! The filters in heartbeats, and their effect on pulls and pops.
 
+use std::time::{Duration, Instant};
+
 use machine::catalog::TopicType;
+use proto::admin::TopicSettings;
 use serde_json::json;
 
 use super::client::*;
+use crate::edge::operator::{Operator, keeping};
 use crate::edge::support::Server;
 
 /// Sends a heartbeat with a subscription to `orders`.
@@ -156,4 +160,34 @@ async fn a_waiting_pull_skips_nothing_by_its_own_filter_once_that_is_replaced() 
     assert_eq!((answer.code, answer.field("nextBeginOffset")), (20, "0"));
     let later = client.call(code::PULL, &fields, b"").await.ok();
     assert_eq!(messages(later.body)[0].body, "a", "a later request chooses its filter");
+}
+
+#[tokio::test]
+async fn a_waiting_pull_reports_skipped_messages_that_would_fill_the_backlog() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    Operator::at(server.address)
+        .topic("orders", 1, TopicSettings { max_backlog: Some(2), ..keeping() })
+        .await;
+    let mut producer = Older::connect(remoting.broker, "producer").await;
+    let mut consumer = Older::connect(remoting.broker, "consumer").await;
+    subscribes(&mut consumer, "g", "CLUSTERING", "wanted", 1).await;
+    for (offset, tag) in ["other", "other", "other", "wanted"].into_iter().enumerate() {
+        let (from, next) = (offset.to_string(), (offset + 1).to_string());
+        let queue = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+        let wait =
+            [("maxMsgNums", "32"), ("sysFlag", "2"), ("suspendTimeoutMillis", "60000"), ("subVersion", "1")];
+        let place = [("queueOffset", from.as_str()), ("commitOffset", "0"), ("expressionType", "TAG")];
+        let began = Instant::now();
+        let asked = consumer.ask(code::PULL, &[&queue[..], &wait, &place].concat(), b"").await;
+        producer.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+        let answer = consumer.answer(asked).await;
+        assert!(began.elapsed() < Duration::from_secs(20), "the pull has waited to its end");
+        assert_eq!(answer.field("nextBeginOffset"), next);
+        assert_eq!(messages(answer.body).len(), usize::from(tag == "wanted"));
+        consumer
+            .call(code::COMMIT, &[&queue[..], &[("commitOffset", next.as_str())]].concat(), b"")
+            .await
+            .ok();
+    }
 }

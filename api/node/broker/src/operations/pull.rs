@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{MessagePlace, Pulled, PulledPlaces, Read};
-use machine::request::RequestError;
+use machine::request::{Filter, RequestError};
 use raft::node::Reading;
 use store::record::{MessageRecord, RecordError, RecordView};
 use tokio::time::{Instant, timeout_at};
@@ -162,7 +162,12 @@ impl Consumer<'_> {
                 subscribe(broker, (group, topic), &read.from, (reader, is_first), deadline).await?;
             }
             let until = (wait_until, deadline);
-            let mut results = unless_paused(broker, (group, topic), &read, how, until).await?;
+            let limits_backlog =
+                reader != Reader::Apart && topic.settings.max_backlog.is_some_and(|max| max > 0);
+            let mut results = match limits_backlog && read.filter != Filter::All {
+                true => Box::pin(until_any_message(broker, (group, topic), &read, how, until)).await?,
+                false => unless_paused(broker, (group, topic), &read, how, until).await?,
+            };
             // The time to live can cost a call to `meta`, which an idle pull does not need.
             if results.iter().any(|(_, pulled)| !pulled.found.places.is_empty())
                 && let Some(ttl_ms) = broker.node.messages().time_to_live_ms(topic, deadline).await?
@@ -317,6 +322,30 @@ async fn within_rate(
         }
     }
     Ok(results)
+}
+
+/// As [`unless_paused`], but a message that the filter skips ends the wait, too. Such a message counts as backlog until the client has
+/// learned the next offset and has committed it.
+async fn until_any_message(
+    broker: &Broker,
+    reader: (Option<&str>, &Topic),
+    read: &Read,
+    how: Reading,
+    (wait_until, deadline): (Instant, Instant),
+) -> Result<Results, RequestError> {
+    let results = unless_paused(broker, reader, read, how, (Instant::now(), deadline)).await?;
+    let is_idle = |(number, Pulled { found, .. }): &(u32, Pulled)| {
+        found.places.is_empty() && read.from.contains(&(*number, found.next))
+    };
+    if !results.iter().all(is_idle) || Instant::now() >= wait_until {
+        return Ok(results);
+    }
+    let any = Read { max: 1, filter: Filter::All, ..read.clone() };
+    let found = unless_paused(broker, reader, &any, how, (wait_until, deadline)).await?;
+    match found.iter().all(|(_, pulled)| pulled.found.places.is_empty()) {
+        true => Ok(found),
+        false => unless_paused(broker, reader, read, how, (Instant::now(), deadline)).await,
+    }
 }
 
 /// Reads for a consumer group. While it is paused its queues seem to end at the asked offsets, also for a read that waited already.
