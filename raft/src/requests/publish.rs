@@ -31,6 +31,7 @@ use crate::requests::Messages;
 use crate::requests::ask::Source;
 use crate::requests::batch::belong_together;
 use crate::requests::by_queue;
+use crate::requests::disk_room::Room;
 use crate::routing::Reply;
 use crate::routing::route::{SubmitLimits, invalid};
 use crate::routing::submit::{done, unexpected};
@@ -52,7 +53,9 @@ impl<'a> Messages<'a> {
         messages: Vec<Publish>,
         deadline: Instant,
     ) -> BoxFuture<'a, Vec<Result<Published, RequestError>>> {
-        Box::pin(async move { self.publish_commands(&messages, limits(&messages, deadline)).await })
+        Box::pin(async move {
+            self.publish_commands(&messages, Room::Ordinary, limits(&messages, deadline)).await
+        })
     }
 
     /// Appends messages of one topic to the log. Returns one result for each, in order. Retries through elections until
@@ -72,7 +75,7 @@ impl<'a> Messages<'a> {
             }
             match messages.iter().any(is_ordered) {
                 true => self.publish_ordered(topic, messages, deadline).await,
-                false => self.publish_commands(messages, limits(messages, deadline)).await,
+                false => self.publish_commands(messages, Room::of(topic), limits(messages, deadline)).await,
             }
         })
     }
@@ -93,10 +96,7 @@ impl<'a> Messages<'a> {
             self.router.needs(FeatureLevel::WORK_QUEUES)?;
             self.check_no_copy(topic)?;
             // The jobs of a pipeline can only leave a full disk through steps.
-            if let Some(refusal) = self.requests.space.refusal(self.router.id).filter(|_| !self.has_reserve())
-            {
-                return Err(refusal);
-            }
+            self.check_room(Room::Reserve)?;
             let (groups, commands): (Vec<_>, Vec<_>) = self.commands(messages.iter()).into_iter().unzip();
             assert!(groups.iter().all(|group| *group == receipts[0].group), "one step is in one log");
             let command = command::encode_acknowledge_and_publish(receipts, &commands);
@@ -125,6 +125,22 @@ impl<'a> Messages<'a> {
     ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
         let question = Query::Known { topic, generation: 0, queues: 0, ids, held: Vec::new() };
         Box::pin(async move { self.find_known(group, Source::Replica, question, deadline).await })
+    }
+
+    /// As [`Messages::known`] at the leader.
+    ///
+    /// # Errors
+    /// If it does not answer until the deadline.
+    #[inline(never)]
+    pub fn known_at_leader(
+        self,
+        group: RaftGroupId,
+        topic: TopicId,
+        ids: Vec<(u128, Option<u64>)>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
+        let question = Query::Known { topic, generation: 0, queues: 0, ids, held: Vec::new() };
+        Box::pin(async move { self.find_known(group, Source::Leader, question, deadline).await })
     }
 
     /// As [`Messages::known`] at the leader. Until `until_ms` the broker group then stores no message that was routed among fewer
@@ -197,9 +213,10 @@ impl<'a> Messages<'a> {
     async fn publish_commands(
         &self,
         messages: &[impl Borrow<Publish> + Sync],
+        room: Room,
         limits: SubmitLimits,
     ) -> Vec<Answered> {
-        if let Some(refusal) = self.requests.space.refusal(self.router.id) {
+        if let Err(refusal) = self.check_room(room) {
             return vec![Err(refusal); messages.len()];
         }
         let in_order = || self.commands(messages.iter().map(Borrow::borrow));
@@ -234,7 +251,7 @@ impl<'a> Messages<'a> {
             self.answer_known(&topic, messages, &mut results, deadline).await;
             let open: Vec<usize> = (0..messages.len()).filter(|at| results[*at].is_none()).collect();
             let sent: Vec<&Publish> = open.iter().map(|at| &messages[*at]).collect();
-            let answers = self.publish_commands(&sent, limits(messages, deadline)).await;
+            let answers = self.publish_commands(&sent, Room::of(&topic), limits(messages, deadline)).await;
             assert_eq!(answers.len(), open.len(), "answers to messages of topic {}", topic.name);
             let give_up = Instant::now() >= deadline || self.router.is_stopping();
             let mut moved = Vec::new();

@@ -79,7 +79,6 @@ async fn the_full_disk_of_a_follower_costs_only_what_all_consumer_groups_have_ac
     let (ballast, node) = (fill(&cluster, full).await, cluster.node(full));
     let refused = node.messages().publish_to(vec![message(&unread, 5)], test_deadline()).await;
     assert!(matches!(refused[0], Err(RequestError::DiskFull { .. })), "{refused:?}");
-    node.messages().publish_copy(&unread, message(&unread, 5), test_deadline()).await.expect("a retry");
 
     let leased = lease(node, &orders, &slow, 1, 1).await;
     read_all(node, &orders, &slow, 1..129).await;
@@ -90,7 +89,7 @@ async fn the_full_disk_of_a_follower_costs_only_what_all_consumer_groups_have_ac
     assert!((1..=129).contains(&first(&cluster, &orders).await));
     node.messages().change_lease(leased[0].receipt, 0, test_deadline()).await.expect("nacked");
     assert_eq!(lease(node, &orders, &slow, 2, 2).await.iter().map(number_of).collect::<Vec<_>>(), [0, 129]);
-    read_all(node, &unread, &slow, 0..6).await;
+    read_all(node, &unread, &slow, 0..5).await;
 
     std::fs::remove_file(ballast).expect("removed");
     until_level(&cluster, full, DiskLevel::Normal).await;
@@ -114,6 +113,31 @@ async fn a_step_is_stored_on_a_full_disk() {
         .await
         .expect("a step");
     read_all(node, &results, &workers, 0..1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_failures_of_a_consumer_group_are_stored_on_a_full_disk() {
+    let cluster = Cluster::with_short_log(1, with_quota).await;
+    let (node, workers) = (cluster.node(1), cluster.consumer_at(1, "workers").await);
+    let (jobs, retries) = (cluster.topic_at(1, "jobs").await, cluster.topic_at(1, "%RETRY%workers").await);
+    let letters = node.catalog().topics["%DLQ%workers"].clone();
+    fill(&cluster, 1).await;
+    // An orderly consumer of RocketMQ 4 sends its failures as a producer does.
+    let send = async |topic: &Topic| {
+        node.messages().publish(topic, &mut [message(topic, 0)], test_deadline()).await.remove(0)
+    };
+    assert!(matches!(send(&jobs).await, Err(RequestError::DiskFull { .. })));
+    send(&retries).await.expect("a retry");
+    send(&letters).await.expect("a dead letter");
+    read_all(node, &retries, &workers, 0..1).await;
+
+    std::fs::write(cluster.options(1).data.join("more ballast"), vec![7; 200 << 20]).expect("written");
+    let deadline = test_deadline();
+    while node.reports().disk().used_percent() < 97 {
+        assert!(Instant::now() < deadline, "{:?}", node.reports().disk());
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    assert!(matches!(send(&retries).await, Err(RequestError::DiskFull { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

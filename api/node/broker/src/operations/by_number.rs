@@ -146,10 +146,11 @@ impl Producer<'_> {
         broker.quotas.charge(self.client_quota(), Load::of([&record]), Instant::now());
         let origin =
             record.properties.iter().find(|(name, _)| name == RETRY_TOPIC).map(|(_, value)| value.clone());
-        let copy = publish(record, &topic);
+        let mut copy = publish(record, &topic);
+        copy.keep_route(broker.node.catalog().feature_level);
         let group = copy.group;
-        match broker.node.messages().publish_copy(&topic, copy, deadline).await {
-            Ok(()) => {
+        match broker.node.messages().publish(&topic, &mut [copy], deadline).await.remove(0) {
+            Ok(_) => {
                 broker.count_letter_copy(&self.topic, group, origin.as_deref());
                 Ok(())
             }
