@@ -69,6 +69,23 @@ fn a_look_at_a_copy_does_not_lease_when_its_first_call_fails() {
 }
 
 #[test]
+fn a_look_at_a_copy_leaves_the_progress_of_a_group_that_is_selected_later_to_the_mirror() {
+    let (source, copy) = (Node::start(), Node::start());
+    source.run(
+        "ledgermq topic create orders --queues 1
+         for body in done unread; do ledgermq send orders --body $body; done
+         ledgermq receive orders -g billing --wait 60s",
+    );
+    copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{} --topics orders", source.port));
+    until("the copy", || copy.run("ledgermq topic list").contains("orders"));
+    let receive = "ledgermq receive orders -g billing --wait 60s -o raw";
+    assert_eq!(copy.run(&format!("{receive} --no-ack")).trim(), "done");
+
+    copy.run("ledgermq mirror update dr --groups billing; ledgermq mirror promote dr --yes");
+    assert_eq!(copy.run(receive).trim(), "unread");
+}
+
+#[test]
 fn a_promotion_copies_the_subscriptions_to_a_topic_without_messages() {
     let source = Node::start();
     source.run(

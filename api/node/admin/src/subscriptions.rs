@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use broker::access::permission;
 use broker::{Administrator, Caller, Fault, resolve};
 use machine::access::{Action, Target};
-use machine::catalog::{ConsumerGroup, RETRIES_PREFIX, StartFrom, Topic, TopicType};
+use machine::catalog::{Catalog, ConsumerGroup, RETRIES_PREFIX, StartFrom, Topic, TopicType};
 use machine::features::FeatureLevel;
-use machine::mirrors::matches;
 use machine::names::QueueKey;
 use machine::request::RequestError;
 use machine::rules::acts::{Act, SubscriptionChange};
@@ -150,10 +149,14 @@ pub(super) async fn plan_look(
     request: &PlanLookRequest,
     deadline: Instant,
 ) -> Result<PlanLookResponse, Fault> {
-    let catalog = broker.node.catalog();
-    let mirror = catalog.topics.get(&request.topic).and_then(|topic| catalog.mirror_of(topic));
-    let is_copied = mirror.is_some_and(|mirror| matches(&mirror.link.groups, &request.group));
-    match plan(broker, caller, request, is_copied, deadline).await {
+    let mut catalog = broker.node.catalog();
+    if !catalog.topics.contains_key(&request.topic) {
+        // It may be a new copy, which this node would know by the time of the receive.
+        catalog = broker.node.mirrors().confirmed_catalog(deadline).await?;
+    }
+    // The selection of the mirror does not matter: it can get the consumer group later.
+    let is_copied = catalog.topics.get(&request.topic).is_some_and(|it| catalog.mirror_of(it).is_some());
+    match plan(broker, caller, &catalog, request, is_copied, deadline).await {
         Err(_) if !is_copied => Ok(PlanLookResponse::default()),
         planned => planned,
     }
@@ -164,21 +167,21 @@ pub(super) async fn plan_look(
 async fn plan(
     broker: &Administrator<'_>,
     caller: &Caller,
+    catalog: &Catalog,
     request: &PlanLookRequest,
     is_copied: bool,
     deadline: Instant,
 ) -> Result<PlanLookResponse, Fault> {
-    let (catalog, offsets, leases) =
-        (broker.node.catalog(), broker.node.offsets(), PlanLookResponse::default());
+    let (offsets, leases) = (broker.node.offsets(), PlanLookResponse::default());
     let Some(topic) = catalog.topics.get(&request.topic).filter(|it| it.kind != TopicType::Lite) else {
         return Ok(leases);
     };
     let known = catalog.consumers.get(&request.group);
     if !topic.settings.keeps_unacknowledged() && !is_copied {
-        let Some(group) = known.filter(|it| !it.is_in_use() && keeping::applies(&catalog)) else {
+        let Some(group) = known.filter(|it| !it.is_in_use() && keeping::applies(catalog)) else {
             return Ok(leases);
         };
-        let retries = group.retries_in(&catalog).map(|topic| topic.id);
+        let retries = group.retries_in(catalog).map(|topic| topic.id);
         if offsets.topics_read(group.id, soon(deadline)).await?.iter().any(|read| Some(*read) != retries) {
             return Ok(leases);
         }
