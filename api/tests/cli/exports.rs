@@ -214,6 +214,24 @@ fn an_import_changes_only_its_topic() {
 }
 
 #[test]
+fn a_repeat_of_a_delayed_message_that_is_due_adds_only_the_missing_copies() {
+    let node = Node::start();
+    node.run("ledgermq topic create commands --type mixed --queues 1 --dedup-property KEYS");
+    let send = |key: &str, queues: &str| {
+        node.run(&format!(
+            "ledgermq send commands --body {key} --key {key} --delay 2s --property {LIGHT_QUEUES}={queues}"
+        ))
+    };
+    send("open", "%LMQ%door");
+    testkit::until("it is due", || node.stored("commands") == 1);
+    send("open", "%LMQ%door,%LMQ%window");
+    send("close", "%LMQ%door");
+    testkit::until("all are due", || node.json("ledgermq timer list")["total"] == 0);
+    assert_eq!(node.bodies("%LMQ%door"), ["open", "close"]);
+    assert_eq!(node.bodies("%LMQ%window"), ["open"]);
+}
+
+#[test]
 fn a_recall_names_the_light_queues_whose_copies_stay() {
     let node = Node::start();
     node.write("open", [json!({ "body": "open", "properties": { LIGHT_QUEUES: "%LMQ%door" } })]);

@@ -84,6 +84,11 @@ pub fn mix(mut state: u64) -> u64 {
     state ^ (state >> 31)
 }
 
+/// The id under which the deduplication window has the offset of a released message with a business key, by its timer's number.
+pub fn release_id(number: u64) -> u128 {
+    hash128(&[*b"\0release", number.to_be_bytes()].concat())
+}
+
 #[cfg(test)]
 mod tests {
     use super::{hash64, hash128, id_hash};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use store::tables::TableStore;
 
 use crate::Machine;
-use crate::hash::hash128;
+use crate::hash::release_id;
 use crate::limits::DEDUP_WINDOW_MS;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::query::KnownMessage;
@@ -99,11 +99,6 @@ impl<T: TableStore> Machine<T> {
         // The topic may have a longer window by now.
         self.known(topic, key.hash, None, 0).filter(|holder| holder.place == MessageLocation::Waiting(number))
     }
-}
-
-/// The id under which the window has the offset of a released message.
-fn release_id(number: u64) -> u128 {
-    hash128(&[*b"\0release", number.to_be_bytes()].concat())
 }
 
 /// The highest age in its queue at which a message has not expired at `now_ms`. `None` if only the window applies.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
 use machine::catalog::Topic;
-use machine::hash::hash128;
+use machine::hash::{hash128, release_id};
 use machine::request::MessageLocation;
 use tokio::time::Instant;
 use wire::properties::LIGHT_QUEUES;
@@ -129,24 +129,24 @@ fn copy(message: &NewMessage, queue: &str) -> Result<NewMessage, Fault> {
 
 /// The key that makes a copy a repeat if a dedup property has made its original one. It has the original's place in it, because a
 /// value can be used again, and the copy of a new message must be stored. Nodes of two versions must agree on it.
-fn copy_key(original: &Accepted) -> Option<u128> {
+fn copy_key(original: &Accepted, first: MessageLocation) -> Option<u128> {
     let key = original.business_key?;
-    Some(hash128(&[key.to_be_bytes().to_vec(), place(original)?].concat()).max(1))
+    Some(hash128(&[key.to_be_bytes().to_vec(), place(original, first)?].concat()).max(1))
 }
 
 /// The hash that tells a copy from others with its id. It has the original's place in it, so a copy is a repeat only if both
 /// originals are the same stored message. An original that has lost its place is known by its id alone, and so is its copy.
 ///
 /// The place is not in the id, because neither such a repeat nor a node of an older version could compute that id.
-fn copy_content(copy: &NewMessage, original: &Accepted) -> u32 {
-    let Some(place) = place(original) else { return 0 };
+fn copy_content(copy: &NewMessage, original: &Accepted, first: MessageLocation) -> u32 {
+    let Some(place) = place(original, first) else { return 0 };
     let content = content_hash(&copy.record).to_be_bytes().to_vec();
     (hash128(&[content, place].concat()) as u32).max(1)
 }
 
-/// The bytes that identify a stored message in the cluster. `None` if its broker group has forgotten where it is.
-fn place(original: &Accepted) -> Option<Vec<u8>> {
-    let (waits, number) = match original.place {
+/// The bytes that identify a stored message in the cluster, by its `first` location. `None` if its broker group has forgotten that.
+fn place(original: &Accepted, first: MessageLocation) -> Option<Vec<u8>> {
+    let (waits, number) = match first {
         MessageLocation::FORGOTTEN => return None,
         MessageLocation::Queued(offset) => (0, offset.0),
         MessageLocation::Waiting(number) => (1, number),
@@ -154,6 +154,45 @@ fn place(original: &Accepted) -> Option<Vec<u8>> {
     let queue =
         [original.group.0, original.queue.topic.0, original.queue.number, waits].map(u32::to_be_bytes);
     Some([queue.as_flattened(), &number.to_be_bytes()[..]].concat())
+}
+
+/// Where the originals were first stored, by their index in the send. A repeat by a dedup property names the offset of a delayed
+/// message that is due, but the copies of that message are known by the number under which it waited. Its key still has that number.
+async fn first_locations(
+    client: &Client<'_>,
+    originals: &[SendResult],
+) -> Result<BTreeMap<usize, MessageLocation>, Fault> {
+    let (mut locations, mut by_group) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    for (at, result) in originals.iter().enumerate() {
+        let Ok(original) = &result.outcome else { continue };
+        locations.insert(at, original.place);
+        if let (true, Some(key), MessageLocation::Queued(offset)) =
+            (original.is_repeat, original.business_key, original.place)
+        {
+            let Accepted { group, queue, .. } = *original;
+            by_group.entry((group, queue.topic)).or_default().push((at, key, (queue, offset.0)));
+        }
+    }
+    let (messages, deadline) = (client.broker.node.messages(), client.caller.deadline());
+    for ((group, topic), repeats) in by_group {
+        let keys = repeats.iter().map(|(_, key, _)| (*key, None)).collect();
+        let holders = messages.known_at_leader(group, topic, keys, deadline).await?;
+        let delayed: Vec<_> = (repeats.into_iter().zip(holders))
+            .filter_map(|((at, _, place), holder)| Some((at, holder.filter(|it| it.waits)?.number, place)))
+            .collect();
+        if delayed.is_empty() {
+            continue;
+        }
+        // A later message may have taken the key.
+        let ids = delayed.iter().map(|(_, number, _)| (release_id(*number), None)).collect();
+        let releases = messages.known_at_leader(group, topic, ids, deadline).await?;
+        for ((at, number, place), release) in delayed.into_iter().zip(releases) {
+            if release.is_some_and(|it| (it.queue, it.number) == place) {
+                locations.insert(at, MessageLocation::Waiting(number));
+            }
+        }
+    }
+    Ok(locations)
 }
 
 /// Each light queue as it is or would be created, with the size of its copies.
@@ -209,6 +248,8 @@ pub(super) async fn store(
     let mut copies: Vec<_> = copies.into_iter().zip(topics).collect();
     copies.iter_mut().for_each(|(it, _)| it.messages.retain(|(at, _)| originals[*at].outcome.is_ok()));
     copies.retain(|(it, _)| !it.messages.is_empty());
+    let Some((any, _)) = copies.first() else { return Ok(()) };
+    let firsts = first_locations(&any.producer.client, originals).await?;
     while !copies.is_empty() {
         let mut sends = Vec::new();
         for (Copies { producer, messages }, topic) in
@@ -216,8 +257,9 @@ pub(super) async fn store(
         {
             let identified = |(at, copy): (usize, NewMessage)| {
                 let original = originals[at].outcome.as_ref().ok();
-                let copy_content = original.map(|original| copy_content(&copy, original));
-                NewMessage { copy_key: original.and_then(copy_key), copy_content, ..copy }
+                let copy_content = original.map(|original| copy_content(&copy, original, firsts[&at]));
+                let copy_key = original.and_then(|original| copy_key(original, firsts[&at]));
+                NewMessage { copy_key, copy_content, ..copy }
             };
             let messages = messages.into_iter().map(identified).collect();
             let deadline = producer.client.caller.deadline();
