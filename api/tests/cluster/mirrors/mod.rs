@@ -1,5 +1,6 @@
 //! Two clusters: a mirror copies while the leaders on both sides are killed, and then the copies take over.
 
+mod growth;
 mod histories;
 
 use std::collections::BTreeSet;
@@ -163,6 +164,20 @@ fn a_topic_moves_over_from_rocketmq() {
     assert_eq!(copy(&promoted)["missing"], 0, "{promoted}");
     target.client(&["group", "create", "readers", "--from", "first"]).code(0);
     receive_all(&target, 1, &sent);
+}
+
+#[test]
+fn the_status_names_a_copy_that_has_deleted_unread_messages_of_rocketmq() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>());
+    run(&source, "topic create orders --type mixed --queues 1").code(0);
+    run(&source, "send orders --body unread --count 3").code(0);
+    run(&target, &format!("mirror create old --from {} --topics orders", name_server(&source))).code(0);
+    testkit::until("the messages", || run(&target, "topic export orders").out.lines().count() == 3);
+    run(&target, "topic update orders --retention 1s --yes").code(0);
+    testkit::until("the loss", || run(&target, "mirror status old").out.contains("has deleted 3 messages"));
+    assert_eq!(run(&target, "mirror status old -o json").code(0).json()["health"], "bad");
 }
 
 #[test]

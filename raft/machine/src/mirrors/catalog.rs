@@ -1,6 +1,6 @@
 //! Mirrors in the catalog: creation, new copies, pauses and promotion. See [`crate::mirrors`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub enum MirrorAction {
         name: String,
     },
     /// Creates the copy of a topic, or adds the queues that the original got. Returns the copy. One that is being promoted
-    /// does not change: the promotion seals the queues that it has.
+    /// changes only if [`Original::has_outgrown`] says so.
     Copy {
         /// The mirror's name.
         mirror: String,
@@ -250,7 +250,9 @@ impl<T: TableStore> MetaMachine<T> {
         let mut mirror = self.mirror(name)?;
         let topic = self.catalog.topics.get(&original.name).cloned();
         let copy = mirror.copies.get(&original.name).cloned();
-        if copy.as_ref().is_some_and(|copy| copy.state != CopyState::Copying) {
+        let is_final =
+            |copy: &Copied| copy.state != CopyState::Copying && !original.has_outgrown(copy, &self.catalog);
+        if copy.as_ref().is_some_and(is_final) {
             return topic.ok_or_else(|| topic_not_found(&original.name));
         }
         self.check_copy(&mirror, &original)?;
@@ -390,6 +392,13 @@ impl<T: TableStore> MetaMachine<T> {
         compared: Option<&Compared>,
     ) -> Result<Outcome, Rejection> {
         let mut mirror = self.mirror(name)?;
+        // A later queue was neither compared nor sealed. The next attempt does both, and lists again what stays behind.
+        let counted = sealed.iter().filter(|it| it.queues != 0);
+        let queues: BTreeMap<TopicId, usize> = counted.map(|it| (it.topic, it.queues as usize)).collect();
+        let has_grown = |topic: &Topic| queues.get(&topic.id).is_some_and(|it| topic.queues.len() > *it);
+        if self.catalog.topics.values().any(|topic| has_grown(topic) && mirror.writes(topic)) {
+            return Ok(Outcome::Done);
+        }
         let at_ms = self.progress.log_time_ms();
         for (topic, copy) in mirror.copies.iter_mut().filter(|(_, copy)| copy.is_written()) {
             if let Some(SealedCopy { missing, answered, .. }) =

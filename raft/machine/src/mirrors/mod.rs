@@ -16,6 +16,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Catalog, DEAD_LETTERS_PREFIX, RETRIES_PREFIX, Topic, TopicType};
+use crate::features::FeatureLevel;
 use crate::limits::LEFT_OUT_OFFSETS_MAX;
 use crate::mirrors::handover::{Followed, LeftBehind};
 use crate::names::{ClusterId, TopicId};
@@ -202,6 +203,10 @@ pub struct SealedCopy {
     pub missing: Option<u64>,
     /// See [`CopyState::Promoted`].
     pub answered: bool,
+    /// The number of its sealed queues. If it has got more since, it is not promoted yet. 0: any number. Older nodes ignore
+    /// it, and agree: no such copy grows below [`FeatureLevel::LATE_GROWTH`].
+    #[serde(default, skip_serializing_if = "crate::catalog::is_no_queue")]
+    pub queues: u32,
 }
 
 /// A topic of the source, for the mirror that copies it.
@@ -225,6 +230,24 @@ pub struct Original {
     pub settings: TopicSettings,
     /// The clusters that its messages came through. The source is the last one.
     pub via: Vec<ClusterId>,
+}
+
+impl Original {
+    /// Whether a copy that waits for its planned promotion must get queues or a spread of this topic. An older description of the
+    /// topic takes nothing back: the promotion could end before a newer one arrives.
+    pub fn has_outgrown(&self, copy: &Copied, catalog: &Catalog) -> bool {
+        let Some(topic) = catalog.topics.get(&self.name).filter(|it| it.id == copy.topic) else {
+            return false;
+        };
+        let there = (self.queues as usize, self.ordered_queues as usize);
+        let here = (topic.queues.len(), topic.ordered().len());
+        catalog.feature_level >= FeatureLevel::LATE_GROWTH
+            && copy.state == CopyState::Promoting { now: false }
+            && copy.original == self.id
+            && there.0 >= here.0
+            && there.1 >= here.1
+            && there != here
+    }
 }
 
 impl NewMirror {

@@ -187,9 +187,7 @@ pub(super) async fn describe(
         Some((topic, copy.original))
     });
     let written: Vec<(&Topic, u32)> = written.collect();
-    let (behind, ends, mut trimmed) = behind(duties, mirror, &written, client).await?;
-    // RocketMQ's inventory takes many requests, so only a promotion asks for it.
-    trimmed.retain(|_| described.retentions.is_some());
+    let (behind, ends, trimmed) = behind(duties, mirror, &written, client).await?;
     let mut error = None;
     for (topic, _) in &written {
         if let Some(Err(why)) = behind.get(&topic.id)
@@ -246,7 +244,7 @@ fn absent_groups(selected: &[String], facts: &SourceFacts) -> Notices {
     selected.iter().filter(is_absent).map(notice).collect()
 }
 
-/// Whether nothing is to be done for the copy of a topic: it is as the original is now, or its promotion has begun.
+/// Whether nothing is to be done for the copy of a topic: it is as the original is now, or can no longer follow it.
 fn is_current(catalog: &Catalog, mirror: &Mirror, original: &Original) -> bool {
     let Some(copy) = mirror.copies.get(&original.name) else { return false };
     let topic = catalog.topics.get(&original.name).filter(|topic| topic.id == copy.topic);
@@ -256,7 +254,10 @@ fn is_current(catalog: &Catalog, mirror: &Mirror, original: &Original) -> bool {
             && topic.mapping.keyed == original.keyed_queues
             && (copy.original, &copy.via) == (original.id, &original.via)
     };
-    copy.state != CopyState::Copying || topic.is_some_and(is_same)
+    match copy.state {
+        CopyState::Copying => topic.is_some_and(is_same),
+        _ => !original.has_outgrown(copy, catalog),
+    }
 }
 
 /// How many messages of the source copies lack at their ends, [`LinkReport::ends`], and the copies that begin later than the source.

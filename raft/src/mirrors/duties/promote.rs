@@ -331,7 +331,8 @@ impl Attempt<'_> {
             let missing = Some(own.fold(0, u64::saturating_add))
                 .filter(|count| is_counted && (*count > 0 || items.is_empty()));
             tracing::info!(mirror = name, topic = copy.name, ?missing, "topic promoted");
-            SealedCopy { topic: copy.id, missing, answered: !items.iter().any(|it| it.is_unknown()) }
+            let answered = !items.iter().any(|it| it.is_unknown());
+            SealedCopy { topic: copy.id, missing, answered, queues: copy.queues.len() as u32 }
         };
         let copies = promotion.copies.iter().map(sealed).collect();
         let is_kept = promotion.catalog.feature_level >= FeatureLevel::HANDOVER;
@@ -356,7 +357,7 @@ fn has_caught_up(pairs: &[QueuePair], earlier: Option<&[QueuePair]>) -> bool {
             && !now.there.has_other_timers_than(&then.there)
             && now.next >= then.there.end
     };
-    earlier.is_some_and(|earlier| pairs.iter().zip(earlier).all(rests))
+    earlier.is_some_and(|earlier| earlier.len() == pairs.len() && pairs.iter().zip(earlier).all(rests))
 }
 
 /// Which of these copies a broker group has sealed already.

@@ -228,8 +228,9 @@ pub(super) fn differences(
     found
 }
 
-/// Whether a copy has the type and all queues of its original, also for message groups. A copy does not change once its promotion has
-/// begun. If it missed a spread, a message group would continue in another queue, and overtake its copied messages.
+/// Whether a copy has the type and all queues of its original, also for message groups. It cannot always follow during a promotion:
+/// see [`Original::has_outgrown`]. If it missed a spread, a message group would continue in another queue, and overtake its copied
+/// messages.
 fn has_layout_of(copy: &Topic, original: &Original) -> bool {
     copy.kind == original.kind
         && copy.queues.len() >= original.queues as usize

@@ -46,10 +46,10 @@ fn a_copy_has_the_queues_of_the_original_and_follows_it() {
         meta.machine.catalog().mirror_of(&anew).is_some(),
         "it takes no sends before all broker groups sealed it"
     );
-    // The promotion seals the queues that it has found. One that came later would stay open.
+    // A promotion with `now` does not wait for the source, so it seals the queues that it has found.
     let found = meta.act(copy(original("orders", 8, 9)));
     assert!(matches!(found, Outcome::Topic(topic) if topic.queues.len() == 6), "no queue is added");
-    let sealed = SealedCopy { topic: anew.id, missing: Some(3), answered: false };
+    let sealed = SealedCopy { topic: anew.id, missing: Some(3), answered: false, queues: 0 };
     let promoted = MirrorAction::Promoted {
         compared: None,
         left_behind: Vec::new(),
@@ -65,6 +65,35 @@ fn a_copy_has_the_queues_of_the_original_and_follows_it() {
     meta.reopened();
     assert_eq!(meta.act(MetaAction::Mirror(MirrorAction::Delete { name: "dr".into() })), Outcome::Done);
     assert!(meta.machine.catalog().mirrors.is_empty());
+    meta.reopened();
+}
+
+#[test]
+fn a_copy_grows_during_a_planned_promotion_which_must_seal_all_its_queues() {
+    let mut meta = Meta::with_groups(&[1, 2]);
+    meta.act(mirror());
+    meta.act(copy(original("orders", 5, 3)));
+    meta.act(promote(None, false));
+    let layout = |meta: &mut Meta, id, queues, ordered_queues| {
+        let found = meta.act(copy(Original { ordered_queues, ..original("orders", id, queues) }));
+        let Outcome::Topic(topic) = found else { panic!("no copy") };
+        (topic.queues.len(), topic.ordered().len())
+    };
+    assert_eq!(layout(&mut meta, 5, 6, 2), (3, 2), "older nodes would not add the queues");
+    meta.act(MetaAction::RaiseFeatureLevel(machine::features::FeatureLevel::LATE_GROWTH));
+    assert_eq!(layout(&mut meta, 8, 6, 2), (3, 2), "another topic with this name");
+    assert_eq!(layout(&mut meta, 5, 6, 2), (6, 2));
+    assert_eq!(layout(&mut meta, 5, 6, 6), (6, 6));
+    assert_eq!(layout(&mut meta, 5, 6, 2), (6, 6), "an older description");
+
+    let topic = meta.machine.catalog().topics["orders"].id;
+    for (queues, is_written) in [(3, true), (6, false)] {
+        let copies = vec![SealedCopy { topic, missing: Some(0), answered: true, queues }];
+        let (name, left_behind) = ("dr".into(), Vec::new());
+        meta.act(MetaAction::Mirror(MirrorAction::Promoted { name, copies, left_behind, compared: None }));
+        assert_eq!(meta.machine.catalog().mirrors["dr"].copies["orders"].is_written(), is_written);
+    }
+    assert_eq!(layout(&mut meta, 5, 9, 6), (6, 6), "it is promoted");
     meta.reopened();
 }
 

@@ -169,7 +169,7 @@ fn settings_follow_the_source_unless_an_operator_has_changed_them() {
     meta.reopened();
     meta.act(follow(2));
     assert_eq!(state(&meta), (TopicType::Mixed, Some(2), Some(7), None));
-    let copies = vec![SealedCopy { topic: made.id, missing: Some(0), answered: true }];
+    let copies = vec![SealedCopy { topic: made.id, missing: Some(0), answered: true, queues: 0 }];
     meta.act(MetaAction::Mirror(MirrorAction::Promoted {
         name: "dr".into(),
         copies,
@@ -323,7 +323,7 @@ fn a_followed_start_moves_forward_only_in_the_copies_that_follow_and_in_later_to
     };
     let promote = |meta: &mut Meta, topic: &str| {
         let topic = meta.machine.catalog().topics[topic].id;
-        let copies = vec![SealedCopy { topic, missing: Some(0), answered: true }];
+        let copies = vec![SealedCopy { topic, missing: Some(0), answered: true, queues: 0 }];
         meta.act(MetaAction::Mirror(MirrorAction::Promoted {
             name: "dr".into(),
             copies,
