@@ -64,7 +64,7 @@ pub const MERGE_BYTES_MAX: usize = 128 << 20;
 pub const EXPORT_DELAYED_MAX: usize = 10_000_000;
 /// Maximum passes of an export over a compacted topic.
 pub const EXPORT_PASSES_MAX: usize = 100;
-/// An import knows at least this many of its latest ids, and at most twice as many. The same holds for values of a dedup property.
+/// An import knows at least this many of its latest ids, and at most twice as many.
 pub const IMPORT_IDS_MAX: usize = if cfg!(test) { 4 } else { 3_000_000 };
 /// Maximum size of the state file of an import.
 pub const IMPORT_STATE_BYTES_MAX: u64 = if cfg!(test) { 1 << 10 } else { 16 << 20 };
@@ -83,8 +83,6 @@ pub const EXEC_UNSTARTED_JOBS_MAX: usize = 3;
 pub const EXEC_FIRST_LINE_BYTES_MAX: u64 = 256;
 /// Maximum bytes that it reads from a command at once.
 pub const EXEC_CHUNK_BYTES: usize = 64 << 10;
-/// Maximum bytes of a concurrent command's output that wait for its end. A command with more waits for its turn at the output.
-pub const EXEC_HELD_BYTES_MAX: usize = 4 << 20;
 /// Maximum bytes that a command can print after its output was lost, unless the worker has got a signal.
 pub const EXEC_DISCARDED_BYTES_MAX: u64 = 4 << 20;
 /// Maximum time that the worker waits for a killed process that it has started.

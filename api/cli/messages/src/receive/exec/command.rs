@@ -14,8 +14,7 @@ use wire::limits::REASON_BYTES_MAX;
 use wire::printable::one_line;
 
 use super::blame::Blame;
-use super::job_output::JobOutput;
-use super::outlet::Outlet;
+use super::outlet::{Outlet, Passed};
 use super::process_group::{ProcessGroup, SHELL};
 use super::program::runs_nothing;
 use super::stopping::{Halt, Phase, Stopping};
@@ -37,13 +36,12 @@ pub enum Destination {
     Topic { name: String, by_line: bool },
 }
 
-/// The standard output of a command.
+/// The standard output of a command that has ended.
 #[derive(Default)]
 struct Output {
     /// The bytes for a topic.
     result: Vec<u8>,
-    /// Those for an outlet.
-    printed: JobOutput,
+    passed: Passed,
 }
 
 /// The command of a worker.
@@ -115,14 +113,13 @@ impl JobCommand {
     pub async fn handle(&self, job: &Job, stopping: &Stopping) -> Result<Vec<Message>, client::Failure> {
         let mut errors = Vec::new();
         let working = async {
-            let mut output = Output::default();
-            let ended = tokio::select! {
+            let output = tokio::select! {
                 biased;
-                ended = self.run(job, stopping, &mut output, &mut errors) => ended,
+                ended = self.run(job, stopping, &mut errors) => ended,
                 why = self.time_limit() => Err(Fault::Retry(why)),
             };
             // The time limit is the command's: a slow reader must not fail a job whose command has succeeded.
-            self.deliver(output, ended, stopping).await
+            self.deliver(output?, stopping).await
         };
         let ended = tokio::select! {
             biased;
@@ -148,13 +145,7 @@ impl JobCommand {
     }
 
     /// `errors` gets the end of the command's standard error.
-    async fn run(
-        &self,
-        job: &Job,
-        stopping: &Stopping,
-        output: &mut Output,
-        errors: &mut Vec<u8>,
-    ) -> Result<(), Fault> {
+    async fn run(&self, job: &Job, stopping: &Stopping, errors: &mut Vec<u8>) -> Result<Output, Fault> {
         if job.is_compressed() {
             return Err(Fault::NeverRetry("the compressed body is damaged or too large".to_owned()));
         }
@@ -169,7 +160,7 @@ impl JobCommand {
         let mut group = ProcessGroup::new().map_err(not_started)?;
         let child = group.spawn(&mut command).map_err(not_started)?;
         let input = child.stdin.take().expect("piped");
-        let output = self.read_output(child.stdout.take().expect("piped"), output, stopping);
+        let output = self.read_output(child.stdout.take().expect("piped"), stopping);
         let errors = read_errors(child.stderr.take().expect("piped"), errors);
         // The job lasts until both pipes are closed: a process in the background can still be doing its work.
         let ended =
@@ -178,40 +169,24 @@ impl JobCommand {
             feed(input, job.body()).await;
             std::future::pending().await
         };
-        let (is_whole, (), status) = tokio::select! {
+        let (output, (), status) = tokio::select! {
             ended = ended => ended?,
             never = feeding => never,
         };
-        if !is_whole {
-            return Err(Fault::OutputLost);
-        }
-        self.judge(job, status).await
+        let output = output.ok_or(Fault::OutputLost)?;
+        self.judge(job, status).await?;
+        Ok(output)
     }
 
-    /// Passes on the rest of the output, also that of a failed command. Returns the results of one that has succeeded, once its output
-    /// has arrived.
-    async fn deliver(
-        &self,
-        output: Output,
-        ended: Result<(), Fault>,
-        stopping: &Stopping,
-    ) -> Result<Vec<Message>, Fault> {
-        let Destination::Outlet(outlet) = &self.destination else {
-            return ended.and_then(|()| self.results(output.result));
-        };
-        let passed = match output.printed.finish(outlet).await {
-            Ok(passed) => passed,
-            Err(error) => match loses_job(outlet, error, stopping) {
-                true => return Err(Fault::OutputLost),
-                false => return ended.map(|()| Vec::new()),
-            },
-        };
-        ended?;
-        if let Err(error) = outlet.hand_over(passed).await {
+    /// Returns the results of a command that has succeeded, once its output has arrived.
+    async fn deliver(&self, output: Output, stopping: &Stopping) -> Result<Vec<Message>, Fault> {
+        if let Destination::Outlet(outlet) = &self.destination
+            && let Err(error) = outlet.hand_over(output.passed).await
+        {
             stopping.halt(outlet.halt(error));
             return Err(Fault::OutputLost);
         }
-        Ok(Vec::new())
+        self.results(output.result)
     }
 
     async fn judge(&self, job: &Job, status: ExitStatus) -> Result<(), Fault> {
@@ -229,23 +204,23 @@ impl JobCommand {
         }
     }
 
-    /// Reads standard output to its end. Returns `false` if it was lost: the command can run to its end, but its job is not done.
-    async fn read_output(
-        &self,
-        mut pipe: ChildStdout,
-        output: &mut Output,
-        stopping: &Stopping,
-    ) -> Result<bool, Fault> {
+    /// Reads standard output to its end. Returns it if it is the result, and passes it on otherwise. `None` if it was lost:
+    /// the command can run to its end, but its job is not done.
+    async fn read_output(&self, mut pipe: ChildStdout, stopping: &Stopping) -> Result<Option<Output>, Fault> {
+        let mut output = Output::default();
         while let Some(chunk) = next_chunk(&mut pipe).await? {
             match &self.destination {
-                Destination::Outlet(outlet) => {
-                    if let Err(error) = output.printed.add(outlet, &chunk).await
-                        && loses_job(outlet, error, stopping)
-                    {
-                        discard(&mut pipe, stopping).await?;
-                        return Ok(false);
+                Destination::Outlet(outlet) => match outlet.pass_on(chunk, output.passed).await {
+                    Ok(passed) => output.passed = passed,
+                    Err(error) => {
+                        stopping.halt(outlet.halt(error));
+                        // A job is done even if a terminal has not shown its output.
+                        if !outlet.is_terminal() {
+                            discard(&mut pipe, stopping).await?;
+                            return Ok(None);
+                        }
                     }
-                }
+                },
                 Destination::Topic { .. } => output.result.extend(chunk),
             }
             if output.result.len() as u64 > BODY_BYTES_MAX {
@@ -255,8 +230,7 @@ impl JobCommand {
                 )));
             }
         }
-        output.printed.end_turn();
-        Ok(true)
+        Ok(Some(output))
     }
 
     fn results(&self, output: Vec<u8>) -> Result<Vec<Message>, Fault> {
@@ -282,13 +256,6 @@ impl JobCommand {
 pub fn cannot_start(why: &str, jobs: &str) -> Failure {
     let next = format!("correct that, and start the worker again. {jobs}");
     Failure::Failed(format!("the command cannot start ({why})")).advise(next.as_str())
-}
-
-/// Ends the worker after a failed write, and returns whether the job must run again. It is done even if a terminal has not shown its
-/// output.
-fn loses_job(outlet: &Outlet, error: io::Error, stopping: &Stopping) -> bool {
-    stopping.halt(outlet.halt(error));
-    !outlet.is_terminal()
 }
 
 fn judge_started(status: ExitStatus) -> Result<(), Fault> {

@@ -2,7 +2,6 @@
 
 mod blame;
 mod command;
-mod job_output;
 mod outlet;
 mod process_group;
 mod program;
@@ -105,15 +104,14 @@ impl ReceiveArgs {
         if let Some(problem) = send_to.as_deref().and_then(topic_problem) {
             return Err(Failure::Usage(format!("--send-to: {problem}")));
         }
-        let is_shared = self.concurrency() > 1;
         let destination = match (send_to, lines) {
             (Some(topic), _) => Destination::Topic { name: topic.clone(), by_line: *lines },
             (None, true) => return refuse("--lines splits results".to_owned(), "add --send-to TOPIC"),
             // The worker's standard output has only JSON.
             (None, false) if self.output == ReceiveFormat::Json => {
-                Destination::Outlet(Outlet::open(Stream::Error, is_shared)?)
+                Destination::Outlet(Outlet::open(Stream::Error)?)
             }
-            (None, false) => Destination::Outlet(Outlet::open(Stream::Output, is_shared)?),
+            (None, false) => Destination::Outlet(Outlet::open(Stream::Output)?),
         };
         JobCommand::new(text, destination, *timeout).map(Some)
     }

@@ -13,7 +13,6 @@ use rustix::fs::tell;
 use terminal::exit::Failure;
 use terminal::output::note;
 use terminal::whole::{take_back, write_whole};
-use tokio::sync::{Mutex as Turns, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
 
 use super::stopping::Halt;
@@ -36,9 +35,6 @@ pub struct Outlet {
     file: File,
     /// It is noted at the start: a terminal that was closed no longer says that it is one.
     is_terminal: bool,
-    /// Whether jobs run at the same time.
-    is_shared: bool,
-    turns: Arc<Turns<()>>,
     /// The bytes of all finished writes. Other bytes in a pipe can only make a wait longer.
     written: AtomicU64,
     /// The end of the last output that the reader did not take in time, or 0.
@@ -46,9 +42,6 @@ pub struct Outlet {
     /// The error of a sync. Linux reports it once, but it can concern the output of every running job.
     sync_error: Mutex<Option<io::ErrorKind>>,
 }
-
-/// The right to write to an outlet. Only one job has it at a time.
-pub type Turn = OwnedMutexGuard<()>;
 
 /// The output of one job so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,7 +54,7 @@ pub struct Passed {
 }
 
 impl Outlet {
-    pub fn open(stream: Stream, is_shared: bool) -> Result<Arc<Outlet>, Failure> {
+    pub fn open(stream: Stream) -> Result<Arc<Outlet>, Failure> {
         let copy = match stream {
             Stream::Output => io::stdout().as_fd().try_clone_to_owned(),
             Stream::Error => io::stderr().as_fd().try_clone_to_owned(),
@@ -72,8 +65,6 @@ impl Outlet {
             stream,
             file,
             is_terminal,
-            is_shared,
-            turns: Arc::default(),
             written: AtomicU64::new(0),
             overdue: AtomicU64::new(0),
             sync_error: Mutex::new(None),
@@ -82,15 +73,6 @@ impl Outlet {
 
     pub fn is_terminal(&self) -> bool {
         self.is_terminal
-    }
-
-    pub fn is_shared(&self) -> bool {
-        self.is_shared
-    }
-
-    /// Waits until no other job writes.
-    pub async fn turn(&self) -> Turn {
-        self.turns.clone().lock_owned().await
     }
 
     /// The end of the worker for an error of this outlet.
@@ -102,20 +84,11 @@ impl Outlet {
     }
 
     /// Adds a chunk to the output of a job. Writes on another thread: a slow reader must not stop the tasks that extend leases.
-    /// That thread has the turn, because its write continues if the job is killed.
-    pub async fn pass_on(
-        self: &Arc<Self>,
-        chunk: Vec<u8>,
-        passed: Passed,
-        turn: Turn,
-    ) -> io::Result<(Passed, Turn)> {
+    pub async fn pass_on(self: &Arc<Self>, chunk: Vec<u8>, passed: Passed) -> io::Result<Passed> {
         let outlet = self.clone();
-        spawn_blocking(move || {
-            let written = match outlet.stream {
-                Stream::Output => outlet.write(io::stdout().lock(), &chunk, passed),
-                Stream::Error => outlet.write(io::stderr().lock(), &chunk, passed),
-            };
-            written.map(|passed| (passed, turn))
+        spawn_blocking(move || match outlet.stream {
+            Stream::Output => outlet.write(io::stdout().lock(), &chunk, passed),
+            Stream::Error => outlet.write(io::stderr().lock(), &chunk, passed),
         })
         .await?
     }
