@@ -33,13 +33,13 @@ fn a_list_of_dead_letters_says_that_it_is_cut() {
 }
 
 #[test]
-fn a_retry_after_a_deleted_subscription_needs_only_a_new_one() {
+fn a_retry_after_a_deleted_subscription_says_what_to_do() {
     let node = node_with_a_dead_letter();
     node.run("ledgermq group delete-subscription mail jobs --yes");
     let retry = "ledgermq dlq retry mail --all";
     node.fails(1, retry, &["ledgermq group subscribe"]);
-    let letter = node.json("ledgermq dlq list mail")["dead_letters"][0]["body"].clone();
-    node.run("ledgermq group subscribe mail jobs --from last");
+    node.run("ledgermq group subscribe mail jobs");
+    node.fails(1, retry, &["has received a message from that queue"]);
+    node.run("ledgermq receive jobs -g mail --wait 60s");
     assert_eq!(node.json(retry)["retried"], 1);
-    assert_eq!(node.json("ledgermq receive jobs -g mail --wait 60s")["body"], letter);
 }

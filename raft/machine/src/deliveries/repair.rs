@@ -86,11 +86,7 @@ impl<T: TableStore> Machine<T> {
         if self.is_compacted(key.queue.topic)? {
             return Ok(Some(ResendResult::Compacted));
         }
-        // A new subscription continues the lease numbers of a deleted one. But a mirror would overwrite such a cursor in a copy.
-        let has_leased_before = outlives_commits
-            && !self.mirrored.is_written(key.queue.topic)
-            && self.cursors.get(&key).is_some_and(|cursor| cursor.last_lease > 0);
-        if !(self.has_own_place(key) || has_leased_before) || self.cursors[&key].is_pulled {
+        if !self.has_own_place(key) || self.cursors[&key].is_pulled {
             return Ok(Some(ResendResult::NotLeasing));
         }
         let original = self.queues.entry(self.progress.tables(), key.queue, offset)?;
@@ -99,7 +95,7 @@ impl<T: TableStore> Machine<T> {
         if ttl.is_some_and(|(_, ttl_ms)| stored_ms.saturating_add(*ttl_ms) <= self.progress.log_time_ms()) {
             return Ok(Some(ResendResult::Expired));
         }
-        let cursor = self.cursors.get_mut(&key).expect("the consumer group has a cursor");
+        let cursor = self.cursors.get_mut(&key).expect("the consumer group has its own place");
         if offset >= cursor.next || cursor.unacked.contains(offset) {
             // Its offset was set back, so it gets the message anyway. But a client that pulls may have passed it, and commits later.
             return Ok(cursor.was_pulled.then_some(ResendResult::NotLeasing));
