@@ -59,6 +59,11 @@ fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported()
     node.run(&format!("cat rows | {import}"));
     assert_eq!(node.stored("continued"), 3);
 
+    // Exports that overlap have some messages twice.
+    node.run("ledgermq topic create twice --dedup-property order; cat rows rows > both");
+    assert_eq!(node.json("ledgermq topic import twice --from-file both")["repeats"], 3);
+    assert_eq!(node.stored("twice"), 3);
+
     // Rows that a user has written are repeats of each other.
     node.write("written", ["a", "b"].map(|body| json!({ "body": body, "order": "8" })));
     assert_eq!(node.json("ledgermq topic import order --from-file written")["repeats"], 1);

@@ -138,6 +138,7 @@ impl ImportArgs {
             producer,
             ids,
             dedup_values: Seen::default(),
+            dedup_rows: Seen::default(),
             above: Vec::new(),
             state,
             file,
@@ -187,6 +188,8 @@ struct Import<'a> {
     ids: Ids,
     /// The values of the topic's dedup property in the exported rows so far.
     dedup_values: Seen,
+    /// The same values, each with the id of its row.
+    dedup_rows: Seen,
     /// The line of each message in doubt, and the input above it.
     above: Vec<(u64, Prefix)>,
     state: State,

@@ -10,9 +10,10 @@ const KEYS: &str = "KEYS";
 impl Import<'_> {
     /// Prepares the next record of the input. Returns the ids that it can have in the topic.
     pub(super) fn prepare(&mut self, record: &mut Record) -> [String; 2] {
+        let shares_value = self.shares_dedup_value(record);
         let [kept, new] = self.ids.assign(record);
         record.fit_delay_topic(self.topic.router.sole_type());
-        if self.shares_dedup_value(record) {
+        if shares_value {
             // A broker has stored both messages, so this one is no repeat. As for a dead letter, its value then counts only with its
             // id: a second import of the row is a repeat, also with --new-ids.
             record.dead_letter = Some((self.topic.name.to_owned(), kept.clone()));
@@ -26,7 +27,8 @@ impl Import<'_> {
         self.prepare(&mut row.record)
     }
 
-    /// Whether this is an exported row, and an earlier one had the same value of the topic's dedup property.
+    /// Whether this is an exported row, and only rows with other ids had its value of the topic's dedup property. A row with the same id
+    /// and value is the same message, as in exports that overlap.
     fn shares_dedup_value(&mut self, record: &Record) -> bool {
         let settings = self.found.as_ref().and_then(|found| found.topic.settings.as_ref());
         let value = match settings.and_then(|settings| settings.dedup_property.as_deref()) {
@@ -34,6 +36,8 @@ impl Import<'_> {
             Some(name) => record.properties.get(name),
             None => None,
         };
-        record.origin != Origin::Written && value.is_some_and(|value| !self.dedup_values.is_first(value))
+        let Some(value) = value.filter(|_| record.origin != Origin::Written) else { return false };
+        let is_new_row = self.dedup_rows.is_first(&format!("{}\0{value}", record.message_id));
+        !self.dedup_values.is_first(value) && is_new_row
     }
 }
