@@ -23,8 +23,8 @@ use proto::admin::{
 };
 use raft::latest::{Latest, TakeLatest};
 use raft::node::{
-    Inventory, MirrorClient, OwedQueue, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts,
-    SourceProgress, SourceQueue,
+    Inventory, MirrorClient, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts, SourceProgress,
+    SourceQueue,
 };
 use tokio::sync::watch;
 
@@ -239,19 +239,6 @@ impl MirrorClient for Sources {
             };
             link.check_source(cluster_of(&read.cluster_id)?)?;
             Ok(admin::mirrors::inventory::inventory(read))
-        })
-    }
-
-    fn owed_queues<'a>(
-        &'a self,
-        link: &'a NewMirror,
-        queues: &'a [SourceQueue],
-    ) -> BoxFuture<'a, Result<Vec<OwedQueue>, String>> {
-        Box::pin(async move {
-            match &self.link(link)?.rocketmq {
-                Some(rocketmq) => rocketmq.owed_queues(link, queues).await,
-                None => Ok(self.inventory(link, queues).await?.queues),
-            }
         })
     }
 

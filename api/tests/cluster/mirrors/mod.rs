@@ -167,20 +167,6 @@ fn a_topic_moves_over_from_rocketmq() {
 }
 
 #[test]
-fn the_status_names_a_copy_that_has_deleted_unread_messages_of_rocketmq() {
-    let (source, _) = Local::start(1, 1);
-    let (target, _) = Local::start(1, 1);
-    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>());
-    run(&source, "topic create orders --type mixed --queues 1").code(0);
-    run(&source, "send orders --body unread --count 3").code(0);
-    run(&target, &format!("mirror create old --from {} --topics orders", name_server(&source))).code(0);
-    testkit::until("the messages", || run(&target, "topic export orders").out.lines().count() == 3);
-    run(&target, "topic update orders --retention 1s --yes").code(0);
-    testkit::until("the loss", || run(&target, "mirror status old").out.contains("has deleted 3 messages"));
-    assert_eq!(run(&target, "mirror status old -o json").code(0).json()["health"], "bad");
-}
-
-#[test]
 fn a_promotion_over_rocketmq_lists_what_stays_at_ledgermq() {
     let (source, _) = Local::start(1, 1);
     let (target, _) = Local::start(1, 1);

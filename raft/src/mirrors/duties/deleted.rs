@@ -48,8 +48,9 @@ pub(super) async fn look(
         let queue = |queue| SourceQueue { topic: copy.name.clone(), original: *original, queue, offset: 0 };
         wanted.extend((0..firsts.len() as u32).map(queue));
     }
-    let owed = client.owed_queues(&mirror.link, &wanted).await?;
-    let owed: BTreeMap<_, _> = owed.iter().map(|it| ((&it.queue.topic, it.queue.queue), it)).collect();
+    let inventory = client.inventory(&mirror.link, &wanted).await?;
+    let owed: BTreeMap<_, _> =
+        inventory.queues.iter().map(|it| ((&it.queue.topic, it.queue.queue), it)).collect();
     let mut found = Vec::new();
     for Trimmed { copy, firsts, .. } in copies {
         let known = |(queue, first): (u32, &u64)| Some((*first, *owed.get(&(&copy.name, queue))?));

@@ -187,7 +187,9 @@ pub(super) async fn describe(
         Some((topic, copy.original))
     });
     let written: Vec<(&Topic, u32)> = written.collect();
-    let (behind, ends, trimmed) = behind(duties, mirror, &written, client).await?;
+    let (behind, ends, mut trimmed) = behind(duties, mirror, &written, client).await?;
+    // RocketMQ's inventory takes many requests, so only a promotion asks for it.
+    trimmed.retain(|_| described.retentions.is_some());
     let mut error = None;
     for (topic, _) in &written {
         if let Some(Err(why)) = behind.get(&topic.id)

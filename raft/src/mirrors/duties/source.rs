@@ -44,15 +44,6 @@ pub trait MirrorClient: Send + Sync {
         queues: &'a [SourceQueue],
     ) -> BoxFuture<'a, Result<Inventory, String>>;
 
-    /// The ends of these queues, with [`OwedQueue::kept_from`]. A source with a costly inventory can find them without it.
-    fn owed_queues<'a>(
-        &'a self,
-        link: &'a NewMirror,
-        queues: &'a [SourceQueue],
-    ) -> BoxFuture<'a, Result<Vec<OwedQueue>, String>> {
-        Box::pin(async move { Ok(self.inventory(link, queues).await?.queues) })
-    }
-
     /// The next delayed messages of a queue of the inventory. `last` is from the previous answer, or zeros.
     fn delayed<'a>(
         &'a self,

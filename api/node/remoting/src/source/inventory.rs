@@ -82,21 +82,6 @@ impl RocketMq {
         Ok(inventory)
     }
 
-    /// See [`raft::node::MirrorClient::owed_queues`].
-    ///
-    /// # Errors
-    /// A sentence for people.
-    pub async fn owed_queues(
-        &self,
-        link: &NewMirror,
-        queues: &[SourceQueue],
-    ) -> Result<Vec<OwedQueue>, String> {
-        let (_, reads) = self.exact_ends(queues).await?;
-        let mut owed = Inventory::of_ends(queues, reads).queues;
-        self.add_kept_from(link, &mut owed).await?;
-        Ok(owed)
-    }
-
     /// RocketMQ keeps messages for up to a day beyond its retention. So a copy needs only those that a consumer group has not
     /// finished, and all of a queue without one.
     async fn add_kept_from(&self, link: &NewMirror, owed: &mut [OwedQueue]) -> Result<(), String> {
