@@ -170,7 +170,13 @@ pub(super) fn differences(
         let is_equal = |retentions| {
             topic_at_source(duties, copy, original, retentions).promoted == copy.settings.clone().for_copy()
         };
-        let text = if !has_layout_of(copy, original) {
+        let has_only_grown = copy.kind == original.kind && !has_layout_of(copy, original);
+        let text = if has_only_grown && catalog.feature_level >= FeatureLevel::LATE_GROWTH {
+            format!(
+                "topic {name} has more queues or a later spread at the source: until its promotion, the copy gets them within ten \
+                 seconds"
+            )
+        } else if !has_layout_of(copy, original) {
             // A mirror that has ended creates no copies.
             let again = match mirror.ended {
                 true => "create a new mirror for this topic",
