@@ -3,7 +3,7 @@
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use testkit::Process;
 
-/// The peak of its resident memory.
+/// The peak of its resident memory. A later reading can be lower: the kernel does not note the peak when it reclaims pages.
 pub fn peak_mib(process: &Process) -> u64 {
     status_mib(process, "VmHWM:")
 }

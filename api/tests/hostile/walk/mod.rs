@@ -113,7 +113,7 @@ impl Walk {
 
     fn end(self) {
         assert!(self.faults.is_empty(), "{:#?}", self.faults);
-        let grown = self.node.memory_mib() - self.memory_mib;
+        let grown = self.node.memory_mib().saturating_sub(self.memory_mib);
         assert!(grown < GROWTH_MIB_MAX, "the node grew by {grown} MiB");
         assert!(memory::peak_mib(&self.gateway.process) < GROWTH_MIB_MAX);
         for process in [&self.node.process, &self.gateway.process] {

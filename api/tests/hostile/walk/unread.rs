@@ -171,7 +171,7 @@ async fn unread_answers_count_until_their_timeout_and_idle_connections_stay() {
         drop(clients);
         until(async || unread_mib().await == 0).await;
     }
-    let grown = node.memory_mib() - before;
+    let grown = node.memory_mib().saturating_sub(before);
     assert!(grown < 6 * LIMIT_MIB, "the node grew by {grown} MiB");
 
     let mut still_connected = Vec::new();
