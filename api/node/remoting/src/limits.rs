@@ -66,7 +66,8 @@ pub const GROUPS_PER_CLIENT_MAX: usize = 1_000;
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Topics and filters of these subscriptions.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
-/// Queues whose topic a connection remembers, counted for each consumer group. Offsets in further queues are trusted.
+/// Queues whose topic a connection remembers, counted for each consumer group. Offsets in further queues are trusted. A connection
+/// has at most as many runs of skipped messages; commits in further queues are not extended.
 pub const PULLED_QUEUES_MAX: usize = 16_384;
 /// How long a pull waits for the heartbeat with its subscription.
 pub const SUBSCRIPTION_WAIT: Duration = Duration::from_secs(1);

@@ -19,5 +19,6 @@ mod quotas;
 mod requests;
 mod salvaged;
 mod settings;
+mod skipped;
 pub mod traces;
 mod users;

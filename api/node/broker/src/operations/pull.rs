@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
+use machine::limits::READ_MESSAGES_MAX;
 use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{MessagePlace, Pulled, PulledPlaces, Read};
 use machine::request::{Filter, RequestError};
@@ -129,6 +130,33 @@ impl Consumer<'_> {
         };
         let read = self.read_queues(queue, request, how).await;
         read.inspect_err(|fault| self.note_refused(fault))
+    }
+
+    /// Looks for the first message from an offset on that a pull with this filter would get. It delivers nothing, does not wait, and
+    /// scans only as far as one pull.
+    ///
+    /// # Errors
+    /// If the filter is invalid, or the broker group had no leader until the deadline.
+    pub async fn first_wanted(
+        &self,
+        queue: &Queue<'_>,
+        filter: &Expression,
+        offset: u64,
+    ) -> Result<PulledPlaces, Fault> {
+        let (Client { broker, caller, .. }, topic) = (&self.client, self.topic_of(queue));
+        let (messages, deadline) = (broker.node.messages(), caller.deadline());
+        let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
+        let max_bytes = broker.usage.read_bytes(caller.peer())?;
+        let from = vec![(queue.key().number, offset)];
+        let read =
+            Read { topic: topic.id, from, max: READ_MESSAGES_MAX, max_bytes, filter: filter::parse(filter)? };
+        let mut results =
+            messages.read(topic, read, Reading::PlacesFirst, (Instant::now(), deadline)).await?;
+        let (_, mut pulled) = results.pop().expect("the only queue is not left out");
+        if let Some(ttl_ms) = messages.time_to_live_ms(topic, deadline).await? {
+            keep_living(&mut pulled, ttl_ms);
+        }
+        Ok(pulled.found)
     }
 
     async fn read_queues(
@@ -324,8 +352,8 @@ async fn within_rate(
     Ok(results)
 }
 
-/// As [`unless_paused`], but a message that the filter skips ends the wait, too. Such a message counts as backlog until the client has
-/// learned the next offset and has committed it.
+/// As [`unless_paused`], but a message that the filter skips ends the wait, too. Such a message counts as backlog until a commit passes
+/// it, and none does before the client has learned the next offset.
 async fn until_any_message(
     broker: &Broker,
     reader: (Option<&str>, &Topic),

@@ -13,6 +13,8 @@ const COMMITS: i32 = 1;
 const WAITS: i32 = 2;
 /// Bit of `sysFlag`: the request has its subscription.
 const SUBSCRIBES: i32 = 4;
+/// Bit of `sysFlag`: the request is from a lite pull consumer.
+const LITE: i32 = 16;
 
 /// The kind of a SQL filter. The other one is `TAG`.
 const SQL: &str = "SQL92";
@@ -38,6 +40,8 @@ pub struct PullHeader {
     pub filter: Option<Expression>,
     /// Whether the filter is one of SQL. Clients repeat filters by tags themselves.
     pub is_sql: bool,
+    /// Whether the client is a lite pull consumer.
+    pub is_lite: bool,
     /// The version of the consumer group's subscription that the client has.
     pub subscription_version: i64,
 }
@@ -65,6 +69,7 @@ impl PullHeader {
             wait_ms: if flags & WAITS != 0 { number(fields, "suspendTimeoutMillis")? } else { 0 },
             filter: (flags & SUBSCRIBES != 0).then(filter),
             is_sql: kind == SQL,
+            is_lite: flags & LITE != 0,
             subscription_version: number_or(fields, "subVersion", 0)?,
         })
     }
@@ -126,6 +131,7 @@ mod tests {
         assert_eq!((push.committed, push.wait_ms, push.filter, push.is_sql), (Some(5), 15_000, None, false));
         let lite = read(4 | 16);
         assert_eq!((lite.committed, lite.wait_ms), (None, 0));
+        assert!(lite.is_lite && !push.is_lite);
         assert_eq!(lite.filter, Some(filter("TAG", "a || b")));
         assert_eq!((lite.queue, lite.offset, lite.max, lite.subscription_version), (1, Some(7), 32, 3));
     }

@@ -27,6 +27,7 @@ pub mod reply;
 mod reply_to;
 mod retry;
 mod send;
+mod skipped;
 mod table;
 mod transactions;
 mod view;

@@ -43,12 +43,15 @@ pub fn note(handler: &Handler, client: &Client, caller: &Caller, fields: &Fields
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
     check_protocol(handler, group)?;
     let offset = offset(fields, "commitOffset")?;
-    if !is_current(handler, client, (group, name(fields, "topic")?, queue), offset) {
+    let key = (group, name(fields, "topic")?, queue);
+    if !is_current(handler, client, key, offset) {
         return Ok(true);
     }
+    let catalog = handler.broker.facts.catalog();
+    let commit = |offset| consumer.commit_later(queue, offset, true);
     // The first heartbeat, which creates the consumer group, may come later.
-    let exists = handler.broker.facts.catalog().consumers.contains_key(group);
-    Ok(exists && consumer.commit_later(queue, offset, true))
+    Ok(catalog.consumers.contains_key(group)
+        && client.skipped_runs.extend(key, catalog.topics.get(key.1), offset, commit))
 }
 
 /// Commits an offset, and answers when it is written.
@@ -107,9 +110,15 @@ pub fn check_protocol(handler: &Handler, group: &str) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// [`Code::QueryNotFound`] if there is none: then the client decides where to start.
-pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+pub async fn committed(
+    handler: &Handler,
+    client: &Client,
+    caller: &Caller,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
     let consumer = consumer(handler, caller, fields)?;
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
+    client.skipped_runs.forget((group, name(fields, "topic")?, queue));
     let deadline = Instant::now() + OFFSET_WAIT;
     consumer.flush_commit(queue, deadline).await;
 

@@ -16,7 +16,7 @@ use machine::rules::names::TOOLS_GROUP;
 use tokio::time::{Instant, timeout_at};
 
 use super::letters::Letters;
-use super::{Handler, gzip, offsets};
+use super::{Handler, gzip, offsets, skipped};
 use crate::commands::pull::{PullHeader, PullOffsets, filter as filter_of, reply};
 use crate::commands::{Code, Refusal, Reply};
 use crate::frame::Fields;
@@ -96,7 +96,6 @@ pub async fn pull(
             subscription(handler, client, caller, &header).await?
         }
     };
-    let wait = Some(Duration::from_millis(header.wait_ms));
     let reader = reader(handler, &header);
     let is_new = !broker.facts.catalog().consumers.contains_key(&header.group);
     if is_new && reader != Reader::Apart && queue.topic().settings.keeps_unacknowledged() {
@@ -104,17 +103,22 @@ pub async fn pull(
         let _ = consumer.group(queue.topic().kind == TopicType::Fifo, caller.deadline()).await;
     }
     let max = Letters::pulled_max(queue.topic(), header.max);
+    let begun = skipped::begin(client, (&consumer, &queue), &header, &filter, offset).await;
+    // The next pull continues a search, so this one must not wait.
+    let has_searched = begun.as_ref().is_some_and(|begun| begun.gap.is_some());
+    let wait = Some(Duration::from_millis(if has_searched { 0 } else { header.wait_ms }));
     let read = async {
         let request = PullRequest { offset, max, filter: filter.clone(), wait, reader };
         let (pulled, unread) = consumer.pull(&queue, request).await?;
         let letters = Letters::of(&queue, &pulled.found.places, caller.deadline()).await?;
         Ok((pulled, unread, letters))
     };
+    let nothing = PullOffsets { next: offset, first: 0, end: offset };
     let read: Result<_, Fault> = tokio::select! {
         read = read => read,
+        () = skipped::new_gap(begun.as_ref()) => return Ok(reply(Code::PullNotFound, nothing, Default::default(), None)),
         () = client.gone.cancelled() => return Err(Refusal::Silence),
     };
-    let nothing = PullOffsets { next: offset, first: 0, end: offset };
     match read {
         Ok((pulled, unread, letters)) => {
             let (code, offsets) = judge(offset, &pulled.found);
@@ -129,6 +133,10 @@ pub async fn pull(
             if is_replaced {
                 let again = PullOffsets { next: offset, ..offsets };
                 return Ok(reply(Code::PullRetryImmediately, again, Default::default(), None));
+            }
+            if let Some(begun) = begun.filter(|_| matches!(code, Code::Success | Code::PullRetryImmediately))
+            {
+                client.skipped_runs.note_answer(&begun, &pulled.found);
             }
             let body = encode(handler, client, caller, queue.topic(), header.queue, pulled, &letters).await;
             Ok(reply(code, offsets, body.into(), Some(unread)))

@@ -82,7 +82,7 @@ requests! {
     request::SET_MESSAGE_REQUEST_MODE =>
         [group(consumers::read::<ModeRequest>(&asked.body)?.consumer_group, &[Update])],
         assignment::set_mode(call.broker(), caller, &asked.body).await;
-    request::QUERY_CONSUMER_OFFSET => BY_PERMIT, offsets::committed(handler, caller, &asked.fields).await;
+    request::QUERY_CONSUMER_OFFSET => BY_PERMIT, offsets::committed(handler, client, caller, &asked.fields).await;
     request::UPDATE_CONSUMER_OFFSET => BY_PERMIT, offsets::commit(handler, client, caller, &asked.fields).await;
     request::SEARCH_OFFSET_BY_TIMESTAMP => BY_PERMIT, offsets::at_time(handler, caller, &asked.fields).await;
     request::GET_MAX_OFFSET => BY_PERMIT, offsets::end(handler, caller, &asked.fields).await;

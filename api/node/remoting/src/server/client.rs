@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::pulled_topics::PulledTopics;
 use super::signers::Signers;
+use super::skipped_runs::SkippedRuns;
 use crate::frame::{Fields, Frame};
 use crate::handlers::awaited::AwaitedReplies;
 use crate::handlers::callers::LastCaller;
@@ -72,6 +73,8 @@ pub struct Client {
     pub named_groups: NamedGroups,
     /// The topics to which its offsets belong.
     pub pulled_topics: PulledTopics,
+    /// The messages that its lite pulls have skipped.
+    pub skipped_runs: SkippedRuns,
     /// Notifies of a heartbeat that has changed its filters.
     pub resubscribed: Notify,
     /// Its requests that unlock queues now.
@@ -100,6 +103,7 @@ impl Client {
             signers: Signers::default(),
             named_groups: NamedGroups::default(),
             pulled_topics: PulledTopics::default(),
+            skipped_runs: SkippedRuns::default(),
             resubscribed: Notify::new(),
             unlocks: Unlocks::default(),
             last_opaque: AtomicI32::new(0),

@@ -2,10 +2,11 @@
 //! sends run in that task, all other requests in tasks of their own.
 
 pub mod client;
-mod pulled_topics;
+pub mod pulled_topics;
 mod requests;
 mod sends;
 mod signers;
+pub mod skipped_runs;
 
 use std::sync::Arc;
 use std::time::Duration;

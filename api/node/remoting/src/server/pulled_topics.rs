@@ -18,10 +18,10 @@ pub type Key<'a> = (&'a str, &'a str, u32);
 
 /// The topic and the broker group of a queue. Offsets of different origins name different messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Origin(TopicId, Option<RaftGroupId>);
+pub(super) struct Origin(TopicId, Option<RaftGroupId>);
 
 impl Origin {
-    fn of(topic: &Topic, (_, _, queue): Key<'_>) -> Origin {
+    pub(super) fn of(topic: &Topic, (_, _, queue): Key<'_>) -> Origin {
         Origin(topic.id, topic.queues.get(queue as usize).copied())
     }
 }
