@@ -12,11 +12,21 @@ use super::shell::{Node, sorted};
 
 /// Sends a message to queue 0 with the protocol of RocketMQ 4.
 fn send_as_rocketmq_4(node: &Node, topic: &str, body: &str, properties: &[(&str, &str)]) {
+    send_with_flags(node, topic, body, properties, ("0", "0"));
+}
+
+fn send_with_flags(
+    node: &Node,
+    topic: &str,
+    body: &str,
+    properties: &[(&str, &str)],
+    (flag, sys_flag): (&str, &str),
+) {
     let properties: String =
         properties.iter().map(|(name, value)| format!("{name}\u{1}{value}\u{2}")).collect();
     let fields = json!({
         "producerGroup": "p", "topic": topic, "defaultTopic": "TBW102", "defaultTopicQueueNums": "1", "queueId": "0",
-        "sysFlag": "0", "bornTimestamp": "1700000000123", "flag": "0", "properties": properties, "reconsumeTimes": "0",
+        "sysFlag": sys_flag, "bornTimestamp": "1700000000123", "flag": flag, "properties": properties, "reconsumeTimes": "0",
     });
     let header = json!({ "code": 10, "flag": 0, "language": "JAVA", "opaque": 1, "version": 409, "extFields": fields });
     let header = header.to_string();
@@ -316,6 +326,43 @@ fn an_import_keeps_the_order_of_a_queue_that_rocketmq_4_has_chosen() {
         assert_eq!(ordered.iter().map(|row| row["body"].as_str().unwrap()).collect::<Vec<_>>(), bodies);
         assert!(ordered.iter().all(|row| row["queue"] == queue && row["properties"] == json!({})), "{lines}");
     }
+}
+
+#[test]
+fn an_import_keeps_the_flag_and_the_compression_of_rocketmq_4() {
+    let node = Node::start();
+    node.run(
+        "ledgermq topic create old --type mixed --queues 1; ledgermq group create once --max-attempts 1",
+    );
+    // The broker cannot convert these bodies, so it stores them as it does those with too large a content.
+    send_with_flags(&node, "old", "a", &[], ("-7", "257"));
+    send_with_flags(&node, "old", "b", &[("__SHARDINGKEY", "k")], ("0", "513"));
+    send_with_flags(&node, "old", "c", &[("DELAY", "18")], ("9", "0"));
+    send_with_flags(&node, "old", "d", &[], ("0", "0"));
+    let flags = |export: &str| {
+        let rows = node.run(export);
+        let rows = rows.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let fields = ["body", "rocketmq_flag", "rocketmq_compression", "properties"];
+        let mut found: Vec<String> =
+            rows.map(|row| json!(fields.map(|name| &row[name])).to_string()).collect();
+        found.sort();
+        found
+    };
+    let [a, b, c, d] =
+        [r#"["a",-7,"lz4",{}]"#, r#"["b",null,"zstd",{}]"#, r#"["c",9,null,{}]"#, r#"["d",null,null,{}]"#];
+    assert_eq!(flags("ledgermq topic export old | tee rows"), [a, b, c, d]);
+    node.run("ledgermq topic import imported --from-file rows; ledgermq send sent --from-file rows");
+    for topic in ["imported", "sent"] {
+        assert_eq!(flags(&format!("ledgermq topic export {topic}")), [a, b, c, d], "{topic}");
+    }
+    let looked = node.run("ledgermq receive old --pull --max 3 --wait 60s -o json");
+    assert!(!looked.contains("MQ2_FLAG"), "{looked}");
+
+    node.run("ledgermq receive old -g once --max 3 --wait 60s --nack");
+    until("the dead letters", || node.stored("%DLQ%once") == 3);
+    assert_eq!(flags("ledgermq topic export %DLQ%once"), [a, b, d]);
+    node.run("sed s/lz4/rar/ rows > wrong");
+    node.fails(1, "cat wrong | ledgermq topic import other --from-file -", &["lz4 or zstd"]);
 }
 
 #[test]

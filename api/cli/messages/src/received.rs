@@ -43,7 +43,8 @@ pub fn is_compressed(message: &v2::Message) -> bool {
 
 /// The message's own properties. Those that the broker adds are shown as fields.
 pub fn sent_properties(message: &v2::Message) -> impl Iterator<Item = (&String, &String)> {
-    message.user_properties.iter().filter(|(name, _)| !BROKER_PROPERTIES.contains(&name.as_str()))
+    let is_sent = |name: &str| !BROKER_PROPERTIES.contains(&name) && name != wire::flags::PROPERTY;
+    message.user_properties.iter().filter(move |(name, _)| is_sent(name))
 }
 
 /// The body, then a line with all other fields.

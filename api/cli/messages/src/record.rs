@@ -8,6 +8,7 @@ use client::producer::Content;
 use proto::v2;
 use serde_json::{Map, Value, json};
 use store::record::{BodyEncoding, MessageRecord};
+use wire::flags::Flags;
 use wire::properties::{BROKER_PROPERTIES, is_reserved};
 
 use super::body;
@@ -27,6 +28,12 @@ pub const EMPTY_BODY: &str = "empty_body";
 
 /// The field of an exported line whose producer has kept an order by choosing the queue.
 pub const QUEUE_ORDER: &str = "queue_order";
+
+/// The field of an exported line with the flag that a producer of RocketMQ 4 has set.
+pub const FLAG: &str = "rocketmq_flag";
+
+/// The field of an exported line whose body is still in LZ4 or zstd.
+pub const COMPRESSION: &str = "rocketmq_compression";
 
 /// Where a record comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,6 +73,8 @@ pub struct Record {
     pub spent_timer_key: Option<String>,
     /// The queue that it had, if its line has [`QUEUE_ORDER`].
     pub ordered_queue: Option<u32>,
+    /// Its line has them in [`FLAG`] and [`COMPRESSION`].
+    pub flags: Flags,
 }
 
 /// The kind of a call with these records.
@@ -80,6 +89,16 @@ pub fn content_of<'a>(mut records: impl Iterator<Item = &'a Record>) -> Content 
 pub fn mark_empty_body(fields: &mut Map<String, Value>) {
     if fields.get("body").is_some_and(|body| body == "") {
         fields.insert(EMPTY_BODY.to_owned(), true.into());
+    }
+}
+
+/// Adds [`FLAG`] and [`COMPRESSION`] to the line of a message that has them.
+fn put_flags(flags: Flags, fields: &mut Map<String, Value>) {
+    if flags.flag != 0 {
+        fields.insert(FLAG.to_owned(), flags.flag.into());
+    }
+    if let Some(compression) = flags.compression {
+        fields.insert(COMPRESSION.to_owned(), compression.name().into());
     }
 }
 
@@ -99,6 +118,7 @@ impl Record {
         let is_in_order = system.message_type() == v2::MessageType::Fifo && system.message_group.is_none();
         Record {
             ordered_queue: is_in_order.then_some(system.queue_id as u32),
+            flags: Flags::among(&message.user_properties).unwrap_or_default(),
             body: message.body.to_vec(),
             is_compressed: system.body_encoding() == v2::Encoding::Gzip,
             tag: system.tag,
@@ -124,6 +144,8 @@ impl Record {
         let can_be_sent =
             |(name, _): &(String, String)| !is_reserved(name) && !BROKER_PROPERTIES.contains(&name.as_str());
         Record {
+            flags: Flags::among(stored.properties.iter().map(|(name, value)| (name, value)))
+                .unwrap_or_default(),
             body: stored.body.to_vec(),
             is_compressed: stored.body_encoding == BodyEncoding::Gzip,
             tag: stored.tag,
@@ -187,6 +209,7 @@ impl Record {
         });
         let Value::Object(mut fields) = value else { unreachable!("made as an object") };
         body::put_exact(&self.body, self.is_compressed, &mut fields);
+        put_flags(self.flags, &mut fields);
         fields
     }
 
@@ -233,6 +256,12 @@ impl Record {
                 trace_context: self.trace_context,
                 // An older node would follow the property, and ignores this field.
                 receipt_handle: self.spent_timer_key,
+                // An older node would refuse the property of the flags, and ignores this field, too.
+                store_host: if self.flags == Flags::default() {
+                    String::new()
+                } else {
+                    self.flags.to_string()
+                },
                 // Tells the broker that it is no repeat of its original.
                 dead_letter_queue: (self.dead_letter.filter(|(origin, _)| origin == topic))
                     .map(|(topic, message_id)| v2::DeadLetterQueue { topic, message_id }),

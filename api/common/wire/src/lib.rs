@@ -1,6 +1,7 @@
 //! Shared by the broker and its clients: message ids, times, sizes, localized texts, old names, words for a shell.
 
 pub mod edge_limits;
+pub mod flags;
 pub mod health;
 pub mod hex;
 pub mod limits;
@@ -37,7 +38,7 @@ pub const LEVEL_HEADER: &str = "x-ledgermq-level";
 /// each recovery of that broker group. Older nodes send none.
 pub const RECOVERIES_HEADER: &str = "x-ledgermq-recoveries";
 /// Header of a send with exported messages. They may have everything that a producer of RocketMQ 4 can send, except reserved
-/// properties.
+/// properties. Their `store_host` has their [`flags`].
 pub const EXPORTED_HEADER: &str = "x-ledgermq-exported";
 /// Header of LedgerMQ's own clients, over gRPC and HTTP. They know several nodes, and their receives wait exactly as long as they ask.
 pub const WORKER_HEADER: &str = "x-ledgermq-worker";

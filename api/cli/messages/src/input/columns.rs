@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use serde_json::value::RawValue;
+use wire::flags::Compression;
 use wire::hex::unhex;
 use wire::properties::{DELETE_KEY, is_reserved};
 use wire::values::parse_duration;
@@ -13,7 +14,7 @@ use super::fields::Fields;
 use super::printed::{cell, has, left_out, origin_of};
 use super::{INPUT, Problem};
 use crate::limits::{BODY_BYTES_MAX, LABEL_BYTES_MAX};
-use crate::record::{Due, EMPTY_BODY, Origin, QUEUE_ORDER, Record};
+use crate::record::{COMPRESSION, Due, EMPTY_BODY, FLAG, Origin, QUEUE_ORDER, Record};
 use crate::times;
 
 /// Options that name columns.
@@ -206,6 +207,11 @@ impl Draft {
             "body_truncated" => {}
             EMPTY_BODY if !is_written => record.is_marked_empty = text == "true",
             QUEUE_ORDER if !is_written => {}
+            FLAG if !is_written => record.flags.flag = parse(&text).ok_or_else(|| wrong("a whole number"))?,
+            COMPRESSION if !is_written => {
+                record.flags.compression =
+                    Some(Compression::named(text.trim()).ok_or_else(|| wrong("lz4 or zstd"))?)
+            }
             "gzip" => {
                 record.is_compressed = parse(&text.to_lowercase()).ok_or_else(|| wrong("true or false"))?
             }

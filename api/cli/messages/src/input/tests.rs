@@ -103,6 +103,7 @@ fn an_exported_record_is_read_again() {
         dead_letter: None,
         spent_timer_key: None,
         ordered_queue: None,
+        flags: Default::default(),
     };
     let mut fields = record.fields();
     fields.extend([("topic".to_owned(), "old".into()), ("offset".to_owned(), 7.into())]);

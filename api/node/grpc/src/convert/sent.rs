@@ -8,6 +8,7 @@ use bytes::Bytes;
 use proto::v2::{Encoding, Message, MessageType, SystemProperties};
 use raft::clock;
 use store::record::{BodyEncoding, MessageRecord};
+use wire::flags::Flags;
 use wire::properties::TIMER_KEY;
 
 use super::time;
@@ -75,11 +76,13 @@ pub fn exported_message(mut message: Message) -> Result<NewMessage, Fault> {
     let spent_key = system.and_then(|it| it.receipt_handle.clone());
     let has_spent_timer_key = spent_key.is_some();
     let queue = system.and_then(ordered_queue);
+    let flags = system.and_then(|it| Flags::parse(&it.store_host));
     message.user_properties.extend(spent_key.map(|key| (TIMER_KEY.to_owned(), key)));
     let mut new = new_message(message)?;
     new.record.in_queue_order = queue.is_some();
     Ok(NewMessage {
         queue,
+        reserved: flags.map(Flags::property).into_iter().collect(),
         rules: check::Rules::Exported,
         dead_letter_id,
         is_committed,

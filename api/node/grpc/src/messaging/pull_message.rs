@@ -21,6 +21,7 @@ use proto::messages::Messages;
 use proto::unary::Pieces;
 use proto::v2::pull_message_response::Content;
 use proto::v2::{MessageType, PullMessageRequest, PullMessageResponse, Status};
+use wire::flags::Flags;
 
 use super::{Frames, reader};
 use crate::convert::assembled::Assembler;
@@ -71,9 +72,9 @@ struct Answer {
     messages: Zip<IntoIter<MessagePlace>, IntoIter<Bytes>>,
     /// See [`Pulled::is_checked`].
     is_checked: bool,
-    /// Whether a message in the order of its queue gets the type FIFO, without a message group. Only LedgerMQ's own commands know
-    /// that form, and an export needs it.
-    tells_queue_order: bool,
+    /// Whether a message has what an export needs, in forms that only LedgerMQ's own commands know: its [`Flags`] as a property, and
+    /// the type FIFO without a message group if it is in the order of its queue.
+    is_for_export: bool,
     /// The offset that ends the answer; `None` once it is written.
     next: Option<u64>,
     /// Counts the records that are not written yet.
@@ -116,13 +117,15 @@ impl Answer {
     fn put_message(&mut self, place: &MessagePlace, stored: &Bytes, out: &mut Vec<u8>) {
         let Some(record) = viewed(self.queue, place.offset, stored, self.is_checked) else { return };
         let number = self.queue.number;
-        let is_in_order = self.tells_queue_order && record.in_queue_order;
-        if record.topic == self.asked.full_name && !is_in_order {
+        let is_in_order = self.is_for_export && record.in_queue_order;
+        let flags = self.is_for_export.then(|| Flags::among(record.properties.pairs())).flatten();
+        if record.topic == self.asked.full_name && !is_in_order && flags.is_none() {
             let checksum = self.digests.of((self.queue, QueueOffset(place.offset)), stored, record.body);
             return self.assembler.put_pulled(&record, (number, place), &checksum, out);
         }
         let mut message =
             queued(record.to_record(stored), (number, place.offset), place.stored_ms, &self.asked);
+        message.user_properties.extend(flags.map(Flags::property));
         let system = message.system_properties.get_or_insert_default();
         if is_in_order && system.message_type() == MessageType::Normal {
             system.message_type = MessageType::Fifo as i32;
@@ -168,7 +171,7 @@ async fn pull(
         status: Some(status),
         messages: found.places.into_iter().zip(records),
         is_checked,
-        tells_queue_order: caller.wants_remarks && caller.only_looks,
+        is_for_export: caller.wants_remarks && caller.only_looks,
         next: Some(found.next),
         unread,
         queue,

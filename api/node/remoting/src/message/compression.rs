@@ -20,7 +20,7 @@ const ADLER_MODULUS: u32 = 65_521;
 
 /// Whether a body is compressed, but not with zlib. `sys_flag`: see [`bits`].
 pub fn needs_zlib(sys_flag: i32) -> bool {
-    sys_flag & bits::COMPRESSED != 0 && matches!(sys_flag & bits::COMPRESSION, bits::LZ4 | bits::ZSTD)
+    wire::flags::Compression::of(sys_flag).is_some()
 }
 
 /// The same content with zlib. `None` if it is damaged, compressed in another way, or one of both has more than `max` bytes.

@@ -60,7 +60,7 @@ pub mod names {
     pub const TRACE_ON: &str = "TRACE_ON";
     /// The message's `flag` and further bits of its `sysFlag`, as two numbers. The name is reserved and otherwise unused. Clients
     /// get the fields instead.
-    pub const FLAGS: &str = "MQ2_FLAG";
+    pub const FLAGS: &str = wire::flags::PROPERTY;
 }
 
 /// The region of all messages.
@@ -68,22 +68,16 @@ pub const REGION: &str = "DefaultRegion";
 
 /// Bits of `sysFlag`.
 pub mod bits {
-    /// The body is compressed.
-    pub const COMPRESSED: i32 = 1;
+    pub use wire::flags::{COMPRESSED, COMPRESSION, LZ4, ZSTD};
+
     /// The message of a committed transaction.
     pub const COMMITTED: i32 = 1 << 3;
     /// The address of the host that created the message is IPv6.
     pub const BORN_HOST_V6: i32 = 1 << 4;
     /// The address of the broker is IPv6.
     pub const STORE_HOST_V6: i32 = 1 << 5;
-    /// The compression: 0 and 3 are zlib, which the newer protocol calls gzip.
-    pub const COMPRESSION: i32 = 7 << 8;
     /// One value of the compression.
     pub const ZLIB: i32 = 3 << 8;
-    /// Another one.
-    pub const LZ4: i32 = 1 << 8;
-    /// Another one.
-    pub const ZSTD: i32 = 2 << 8;
     /// The message has several tags.
     pub const SEVERAL_TAGS: i32 = 1 << 1;
     /// The body contains several messages, which share an offset. Only some brokers of RocketMQ store them so.

@@ -1,0 +1,104 @@
+//! The flags of a message of RocketMQ 4 that an export keeps. A record has them in the property [`PROPERTY`].
+
+use std::fmt;
+
+/// The reserved property with a message's `flag` and bits of its `sysFlag`, as two numbers.
+pub const PROPERTY: &str = "MQ2_FLAG";
+
+/// Bit of `sysFlag`: the body is compressed.
+pub const COMPRESSED: i32 = 1;
+/// Bits of `sysFlag`: the compression. 0 and 3 are zlib, which the newer protocol calls gzip.
+pub const COMPRESSION: i32 = 7 << 8;
+/// One value of the compression.
+pub const LZ4: i32 = 1 << 8;
+/// Another one.
+pub const ZSTD: i32 = 2 << 8;
+
+/// A compression that only clients of RocketMQ 4 can undo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compression {
+    /// The frame format of LZ4.
+    Lz4,
+    /// Zstandard.
+    Zstd,
+}
+
+impl Compression {
+    /// The compression of a body with this `sysFlag`. `None` for a plain body, and for zlib.
+    pub fn of(sys_flag: i32) -> Option<Compression> {
+        let bits = sys_flag & (COMPRESSED | COMPRESSION);
+        [Compression::Lz4, Compression::Zstd].into_iter().find(|it| it.bits() == bits)
+    }
+
+    /// The compression with this [`name`](Compression::name).
+    pub fn named(name: &str) -> Option<Compression> {
+        [Compression::Lz4, Compression::Zstd].into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Its name in a file.
+    pub fn name(self) -> &'static str {
+        match self {
+            Compression::Lz4 => "lz4",
+            Compression::Zstd => "zstd",
+        }
+    }
+
+    fn bits(self) -> i32 {
+        match self {
+            Compression::Lz4 => COMPRESSED | LZ4,
+            Compression::Zstd => COMPRESSED | ZSTD,
+        }
+    }
+}
+
+/// The flags that a producer has chosen. They are displayed as the value of [`PROPERTY`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Flags {
+    /// A number of the application.
+    pub flag: i32,
+    /// The compression of the stored body.
+    pub compression: Option<Compression>,
+}
+
+impl Flags {
+    /// Reads the value of [`PROPERTY`], and drops all other bits. `None` if the value is malformed, or if nothing remains.
+    pub fn parse(value: &str) -> Option<Flags> {
+        let (flag, sys_flag) = value.split_once(' ')?;
+        let flags = Flags { flag: flag.parse().ok()?, compression: Compression::of(sys_flag.parse().ok()?) };
+        (flags != Flags::default()).then_some(flags)
+    }
+
+    /// The flags among the properties of a message.
+    pub fn among(properties: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Option<Flags> {
+        let (_, value) = properties.into_iter().find(|(name, _)| name.as_ref() == PROPERTY)?;
+        Flags::parse(value.as_ref())
+    }
+
+    /// The name and the value of their property.
+    pub fn property(self) -> (String, String) {
+        (PROPERTY.to_owned(), self.to_string())
+    }
+}
+
+impl fmt::Display for Flags {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} {}", self.flag, self.compression.map_or(0, Compression::bits))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_flag_and_a_compression_that_a_record_cannot_name_are_kept() {
+        let kept = |value| Flags::parse(value).map(|flags| flags.to_string());
+        for (value, expected) in [("-7 0", "-7 0"), ("0 257", "0 257"), ("7 523", "7 513"), ("7 769", "7 0")]
+        {
+            assert_eq!(kept(value).as_deref(), Some(expected));
+        }
+        for value in ["", "7", "0 0", "0 256", "0 768", "0 8", "7 0\u{2}TAGS\u{1}x", "10.0.0.1:8081"] {
+            assert_eq!(kept(value), None, "{value:?}");
+        }
+    }
+}
