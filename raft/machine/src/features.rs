@@ -161,8 +161,10 @@ impl FeatureLevel {
     pub const NOTED_RECOVERIES: FeatureLevel = FeatureLevel(12);
     /// A business key stays in its broker group when its topic gets more queues ([`crate::catalog::Mapping::keyed`]).
     pub const KEYS_IN_PLACE: FeatureLevel = FeatureLevel(12);
-    /// A copy gets the added queues and the spreads of its original during a planned promotion ([`crate::mirrors::SealedCopy::queues`]).
+    /// A copy gets the added queues and the spreads of its original during its promotion ([`crate::mirrors::SealedCopy::queues`]).
     pub const LATE_GROWTH: FeatureLevel = FeatureLevel(12);
+    /// A promotion counts the finished messages that a copy delivers again ([`crate::handover::HandoverQuery::Repeated`]).
+    pub const COUNTED_REPEATS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

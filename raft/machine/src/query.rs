@@ -346,7 +346,7 @@ pub enum Answer {
     DeadLetterCounts(Vec<DeadLetterCount>),
     /// To [`HandoverQuery::Delayed`].
     Delayed(DelayedPage),
-    /// To [`HandoverQuery::Starts`], [`HandoverQuery::Lacking`], [`HandoverQuery::Skipped`] and
+    /// To [`HandoverQuery::Starts`], [`HandoverQuery::Lacking`], [`HandoverQuery::Skipped`], [`HandoverQuery::Repeated`] and
     /// [`HandoverQuery::Subscribes`], one for each queue, cursor or consumer group.
     Numbers(Vec<u64>),
     /// To [`HandoverQuery::Taken`], one for each queue.

@@ -57,6 +57,9 @@ pub(super) fn answer(group: &Group, query: HandoverQuery) -> Result<Answer, AskE
         HandoverQuery::Skipped(places) => Answer::Numbers(
             places.iter().map(|it| group.replica().broker().skipped_by_own_progress(it)).collect(),
         ),
+        HandoverQuery::Repeated(places) => {
+            Answer::Numbers(places.iter().map(|it| group.replica().broker().repeated(it)).collect())
+        }
         HandoverQuery::Subscribes(topics, consumers) => {
             let subscribes = |id| u64::from(group.replica().broker().subscribes(id, topics.as_ref()));
             Answer::Numbers(consumers.into_iter().map(subscribes).collect())

@@ -2,6 +2,7 @@
 
 mod growth;
 mod histories;
+mod last_step;
 
 use std::collections::BTreeSet;
 use std::time::Instant;

@@ -392,10 +392,9 @@ impl<T: TableStore> MetaMachine<T> {
         compared: Option<&Compared>,
     ) -> Result<Outcome, Rejection> {
         let mut mirror = self.mirror(name)?;
-        // A later queue was neither compared nor sealed. The next attempt does both, and lists again what stays behind.
-        let counted = sealed.iter().filter(|it| it.queues != 0);
-        let queues: BTreeMap<TopicId, usize> = counted.map(|it| (it.topic, it.queues as usize)).collect();
-        let has_grown = |topic: &Topic| queues.get(&topic.id).is_some_and(|it| topic.queues.len() > *it);
+        // A later queue is not sealed, and a later spread was not compared. The next attempt lists again what stays behind.
+        let by_id: BTreeMap<TopicId, &SealedCopy> = sealed.iter().map(|it| (it.topic, it)).collect();
+        let has_grown = |topic: &Topic| by_id.get(&topic.id).is_some_and(|it| it.is_outdated(topic));
         if self.catalog.topics.values().any(|topic| has_grown(topic) && mirror.writes(topic)) {
             return Ok(Outcome::Done);
         }

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use store::tables::TableStore;
 use store::tables::consumers::lease::UnackedMessage;
 
+use crate::catalog::StartFrom;
 use crate::deliveries::cursor::{Cursor, CursorKey};
 use crate::limits::UNACKED_MAX;
+use crate::mirrors::handover::Lane;
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
 use crate::query::CursorPlace;
@@ -99,6 +101,27 @@ impl<T: TableStore> Machine<T> {
             lacking += u64::from(self.queues.peek(self.progress.tables(), place.queue, *offset)?.is_none());
         }
         Ok(lacking)
+    }
+
+    /// For a cursor of the source: at most how many of its finished messages the consumer group gets here. A consumer group with its
+    /// own progress does not follow the source, and has none.
+    pub fn repeated(&self, place: &CursorPlace) -> u64 {
+        let CursorPlace { consumer, queue, .. } = *place;
+        let key = CursorKey { consumer, queue };
+        if self.has_own_place(key) {
+            return 0;
+        }
+        let (first, end) = self.queues.bounds(queue);
+        let cursor = self.cursors.get(&key);
+        let start = || self.copied_start(consumer, queue, StartFrom::Last).unwrap_or(first);
+        // The source can release a delayed message that is taken over, and that still waits here.
+        let copied_end = self.taken(Lane::own(queue)).map_or(end, |taken| taken.next);
+        let passed = cursor.map_or_else(start, |it| it.next).max(first)..place.next.min(copied_end);
+        let open_there: BTreeSet<u64> = place.unacked.iter().copied().collect();
+        let still_open = open_there.iter().filter(|offset| passed.contains(offset)).count();
+        let open_here = cursor.into_iter().flat_map(|it| it.unacked.offsets());
+        let acked = open_here.filter(|offset| *offset < place.next && !open_there.contains(offset)).count();
+        passed.end.saturating_sub(passed.start) - still_open as u64 + acked as u64
     }
 
     /// The progress of a consumer group in a queue, for a mirror of this cluster; `None` if it has no cursor there. With

@@ -207,6 +207,17 @@ pub struct SealedCopy {
     /// it, and agree: no such copy grows below [`FeatureLevel::LATE_GROWTH`].
     #[serde(default, skip_serializing_if = "crate::catalog::is_no_queue")]
     pub queues: u32,
+    /// The same for the number of queues that its message groups use.
+    #[serde(default, skip_serializing_if = "crate::catalog::is_no_queue")]
+    pub ordered_queues: u32,
+}
+
+impl SealedCopy {
+    /// Whether the copy has got queues or a spread since its comparison with the source.
+    pub(crate) fn is_outdated(&self, copy: &Topic) -> bool {
+        let has_grown = |then: u32, now: usize| then != 0 && now > then as usize;
+        has_grown(self.queues, copy.queues.len()) || has_grown(self.ordered_queues, copy.ordered().len())
+    }
 }
 
 /// A topic of the source, for the mirror that copies it.
@@ -233,7 +244,7 @@ pub struct Original {
 }
 
 impl Original {
-    /// Whether a copy that waits for its planned promotion must get queues or a spread of this topic. An older description of the
+    /// Whether a copy that is being promoted must get queues or a spread of this topic. An older description of the
     /// topic takes nothing back: the promotion could end before a newer one arrives.
     pub fn has_outgrown(&self, copy: &Copied, catalog: &Catalog) -> bool {
         let Some(topic) = catalog.topics.get(&self.name).filter(|it| it.id == copy.topic) else {
@@ -242,7 +253,7 @@ impl Original {
         let there = (self.queues as usize, self.ordered_queues as usize);
         let here = (topic.queues.len(), topic.ordered().len());
         catalog.feature_level >= FeatureLevel::LATE_GROWTH
-            && copy.state == CopyState::Promoting { now: false }
+            && matches!(copy.state, CopyState::Promoting { .. })
             && copy.original == self.id
             && there.0 >= here.0
             && there.1 >= here.1

@@ -26,6 +26,8 @@ pub(super) struct Promotion<'a> {
     pub copies: Vec<&'a Topic>,
     /// Whether the mirror ends with it. Then selected topics without a copy count, too.
     pub is_whole: bool,
+    /// Whether to promote them although messages may be missing.
+    pub now: bool,
     /// Timeout of a step.
     pub patience: Duration,
 }
@@ -35,6 +37,8 @@ pub(super) struct Promotion<'a> {
 pub(super) struct Comparison {
     /// The queues of each copy by number, if all of them are known.
     pub queues: BTreeMap<TopicId, Vec<QueuePair>>,
+    /// The further queues of their originals. Only a promotion with `now` goes on without them.
+    pub further: BTreeMap<TopicId, Vec<OwedQueue>>,
     /// See [`super::source::Inventory::retries`].
     pub retries: Vec<OwedQueue>,
     /// Everything that neither the mirror nor the promotion can copy.
@@ -66,12 +70,14 @@ impl Comparison {
 
     /// The numbers of visible and of delayed messages that a copy lacks, without [`Cause::Uncounted`].
     pub fn lacks(&self, copy: &Topic) -> (u64, u64) {
-        self.queues.get(&copy.id).into_iter().flatten().fold((0, 0), |(visible, delayed), it| {
-            // The end of the copy says nothing about the messages of another history.
-            let next = if self.has_other_history(it) { it.there.end } else { it.next };
+        // The end of the copy says nothing about the messages of another history.
+        let next = |it: &QueuePair| if self.has_other_history(it) { it.there.end } else { it.next };
+        let copied = self.queues.get(&copy.id).into_iter().flatten().map(|it| (&it.there, next(it)));
+        let further = self.further.get(&copy.id).into_iter().flatten().map(|it| (it, it.queue.offset));
+        copied.chain(further).fold((0, 0), |(visible, delayed), (there, next)| {
             (
-                visible.saturating_add(it.there.end.saturating_sub(next)),
-                delayed.saturating_add(it.there.final_end().saturating_sub(next.max(it.there.end))),
+                visible.saturating_add(there.end.saturating_sub(next)),
+                delayed.saturating_add(there.final_end().saturating_sub(next.max(there.end))),
             )
         })
     }
@@ -184,10 +190,9 @@ impl Promotion<'_> {
         let taken = taken(self.duties, &keys, self.deadline()).await?;
         let inventory = in_time(self.deadline(), self.client.inventory(&self.mirror.link, &wanted)).await?;
         let mut found = Comparison {
-            queues: BTreeMap::new(),
             retries: inventory.retries,
             left_behind: inventory.left_behind,
-            changed: BTreeSet::new(),
+            ..Comparison::default()
         };
         // A gap is noted before its queue passes it, so this catalog has all gaps below `ends`.
         let catalog =
@@ -226,7 +231,9 @@ impl Promotion<'_> {
                 })
             };
             let pairs: Option<Vec<QueuePair>> = (0..count).map(pair).collect();
-            let Some(pairs) = pairs.filter(|_| !owed.contains_key(&(name, count))) else {
+            let further = owed.range((name, count)..=(name, u32::MAX));
+            let further: Vec<OwedQueue> = further.map(|(_, it)| (*it).clone()).collect();
+            let Some(pairs) = pairs.filter(|_| self.now || further.is_empty()) else {
                 if !found.left_behind.iter().any(|item| item.is_unknown() && item.topic == *name) {
                     found.left_behind.push(LeftBehind::unknown(name, "the source has reported other queues"));
                 }
@@ -249,6 +256,7 @@ impl Promotion<'_> {
             });
             found.left_behind.extend(deleted::item(copy, firsts));
             found.queues.insert(copy.id, pairs);
+            found.further.insert(copy.id, further);
         }
         if let Err(error) = self.duties.router.needs(FeatureLevel::HANDOVER)
             && (!found.retries.is_empty() || inventory.queues.iter().any(|it| it.delayed > 0))
@@ -280,30 +288,37 @@ impl Promotion<'_> {
         Ok(lacks)
     }
 
+    /// The queues of the copies, in the parts that [`Queues`] takes.
+    pub fn parts(&self) -> Vec<(RaftGroupId, Vec<(QueueKey, SourceQueue)>)> {
+        let topics: BTreeSet<TopicId> = self.copies.iter().map(|copy| copy.id).collect();
+        let mut parts = Vec::new();
+        for group in &self.catalog.groups {
+            let mut all = queues_of(self.catalog, self.mirror, *group);
+            all.retain(|(key, _)| topics.contains(&key.topic));
+            parts.extend(all.chunks(MIRROR_CURSOR_QUEUES).map(|some| (*group, some.to_vec())));
+        }
+        parts
+    }
+
     /// The progress of consumer groups that the copies cannot get. `copies_rest`: whether to copy all other progress.
     pub async fn progress(&self, copies_rest: bool) -> Vec<LeftBehind> {
         let Promotion { duties, catalog, mirror, client, .. } = *self;
-        let topics: BTreeSet<TopicId> = self.copies.iter().map(|copy| copy.id).collect();
         let mut found = Vec::new();
-        for group in &catalog.groups {
-            let mut all = queues_of(catalog, mirror, *group);
-            all.retain(|(key, _)| topics.contains(&key.topic));
-            for some in all.chunks(MIRROR_CURSOR_QUEUES) {
-                let queues = Queues { duties, catalog, mirror, client, group: *group, queues: some };
-                let work = async {
-                    let (progress, postponed) = match copies_rest {
-                        true => queues.copy(&mut Copied::default()).await?,
-                        false => (queues.read(&[]).await?, Vec::new()),
-                    };
-                    let mut items: Vec<_> =
-                        postponed.into_iter().map(|it| LeftBehind::unknown(&it.topic, it.why)).collect();
-                    items.extend(queues.left_behind(&progress).await?);
-                    Ok::<_, String>(items)
+        for (group, some) in self.parts() {
+            let queues = Queues { duties, catalog, mirror, client, group, queues: &some };
+            let work = async {
+                let (progress, postponed) = match copies_rest {
+                    true => queues.copy(&mut Copied::default()).await?,
+                    false => (queues.read(&[]).await?, Vec::new()),
                 };
-                match in_time(self.deadline(), work).await {
-                    Ok(items) => found.extend(items),
-                    Err(why) => found.extend(some.iter().map(|(_, it)| LeftBehind::unknown(&it.topic, &why))),
-                }
+                let mut items: Vec<_> =
+                    postponed.into_iter().map(|it| LeftBehind::unknown(&it.topic, it.why)).collect();
+                items.extend(queues.left_behind(&progress).await?);
+                Ok::<_, String>(items)
+            };
+            match in_time(self.deadline(), work).await {
+                Ok(items) => found.extend(items),
+                Err(why) => found.extend(some.iter().map(|(_, it)| LeftBehind::unknown(&it.topic, &why))),
             }
         }
         found
@@ -313,21 +328,12 @@ impl Promotion<'_> {
     /// next attempt repeats it.
     pub async fn start_early(&mut self) {
         let Promotion { duties, catalog, mirror, client, .. } = *self;
-        let topics: BTreeSet<TopicId> = self.copies.iter().map(|copy| copy.id).collect();
-        for group in &catalog.groups {
-            let mut all = queues_of(catalog, mirror, *group);
-            all.retain(|(key, _)| topics.contains(&key.topic));
-            for some in all.chunks(MIRROR_CURSOR_QUEUES) {
-                let queues = Queues { duties, catalog, mirror, client, group: *group, queues: some };
-                let keys: Vec<QueueKey> = some.iter().map(|(key, _)| *key).collect();
-                if let Err(why) = Box::pin(queues.start_early(keys)).await {
-                    tracing::warn!(
-                        mirror = mirror.link.name,
-                        why,
-                        "copies lack the starts of consumer groups"
-                    );
-                    self.copies.retain(|copy| some.iter().all(|(key, _)| key.topic != copy.id));
-                }
+        for (group, some) in self.parts() {
+            let queues = Queues { duties, catalog, mirror, client, group, queues: &some };
+            let keys: Vec<QueueKey> = some.iter().map(|(key, _)| *key).collect();
+            if let Err(why) = Box::pin(queues.start_early(keys)).await {
+                tracing::warn!(mirror = mirror.link.name, why, "copies lack the starts of consumer groups");
+                self.copies.retain(|copy| some.iter().all(|(key, _)| key.topic != copy.id));
             }
         }
     }

@@ -11,6 +11,7 @@ mod deleted;
 mod guard;
 mod histories;
 mod inventory;
+mod last_look;
 mod left_out;
 pub(crate) mod links;
 mod old_retries;

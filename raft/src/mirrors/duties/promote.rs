@@ -4,7 +4,8 @@
 //! 2. It copies the progress of consumer groups, and takes over the delayed messages ([`super::take_over`]).
 //! 3. All broker groups seal the copies.
 //! 4. It takes the inventory again, and takes over the retries. No cursor moves after the seal, so none has passed a later retry.
-//! 5. `meta` notes the promotion, with everything that stayed behind. From then on the copies take sends.
+//! 5. It looks for the changes at the source that no inventory shows ([`super::last_look`]).
+//! 6. `meta` notes the promotion, with everything that stayed behind. From then on the copies take sends.
 //!
 //! A planned promotion repeats a step that fails. One with `now` notes the failure, and asks a lost source only once.
 
@@ -106,6 +107,7 @@ pub(super) async fn check(
             client,
             copies,
             is_whole: topic.is_none(),
+            now: false,
             patience: WAIT_MAX,
         };
         found.extend(promotion.compare().await.left_behind);
@@ -169,7 +171,8 @@ async fn promote(
     let catalog = &*duties.router.catalog.latest();
     let mirror = catalog.mirrors.get(name)?;
     let copies = promoting(catalog, mirror, now);
-    let promotion = Promotion { duties, catalog, mirror, client, copies, is_whole: mirror.ended, patience };
+    let promotion =
+        Promotion { duties, catalog, mirror, client, copies, is_whole: mirror.ended, now, patience };
     let mut before = match &looked {
         Ok(_) => promotion.compare().await,
         Err(why) => Comparison::unknown(why),
@@ -178,7 +181,7 @@ async fn promote(
     // An attempt without an answer must not lose the state of the timers.
     let mut latest: Seen =
         promotion.copies.iter().filter_map(|copy| Some((copy.id, seen.get(&copy.id)?.clone()))).collect();
-    let mut attempt = Attempt { promotion, now, found: looked.unwrap_or_default(), hindrances: Vec::new() };
+    let mut attempt = Attempt { promotion, found: looked.unwrap_or_default(), hindrances: Vec::new() };
     attempt.run(&before, seen).await;
     duties.mirrors.link(&mirror.link, |report| report.error = summary(&attempt.hindrances));
     latest.extend(before.queues);
@@ -211,7 +214,6 @@ fn changed_timers(before: &Seen, after: &Seen) -> Vec<LeftBehind> {
 /// The steps of a promotion. Each removes the copies that must wait for the next attempt.
 struct Attempt<'a> {
     promotion: Promotion<'a>,
-    now: bool,
     /// The items that the last inventory does not have.
     found: Vec<LeftBehind>,
     /// The items that made copies wait.
@@ -220,7 +222,7 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     async fn run(&mut self, before: &Comparison, seen: &Seen) {
-        let Promotion { duties, mirror, .. } = self.promotion;
+        let Promotion { duties, mirror, now, .. } = self.promotion;
         let sealed = sealed_copies(duties, self.promotion.copies.clone()).await;
         // An earlier attempt was interrupted. The mirror brings nothing more for these copies, so waiting would not help.
         let mut begun = sealed.clone();
@@ -230,8 +232,7 @@ impl Attempt<'_> {
         self.wait_for([&self.found[..], &before.left_behind].concat(), &begun);
         self.promotion.copies.retain(|copy| {
             let pairs = before.queues.get(&copy.id);
-            self.now
-                || begun.contains(&copy.id)
+            now || begun.contains(&copy.id)
                 || pairs.is_some_and(|pairs| has_caught_up(pairs, seen.get(&copy.id).map(Vec::as_slice)))
         });
         let answers = !before.queues.is_empty();
@@ -241,7 +242,7 @@ impl Attempt<'_> {
             self.found.extend(lacking);
             self.follow_decisions().await;
             // The last inventory counts the messages that this leaves.
-            let mut failures = self.promotion.take_delayed(before, self.now).await;
+            let mut failures = self.promotion.take_delayed(before).await;
             failures.retain(|it| !sealed.contains(&mirror.copies[&it.topic].topic));
             self.wait_for(failures, &begun);
         }
@@ -260,6 +261,9 @@ impl Attempt<'_> {
         self.found.extend(changed_timers(&before.queues, &after.queues));
         begun.extend(self.promotion.copies.iter().map(|copy| copy.id));
         self.wait_for(after.left_behind.clone(), &begun);
+        let late = Box::pin(self.promotion.look_last(&after)).await;
+        self.wait_for(late.clone(), &begun);
+        self.found.extend(late);
         if !self.promotion.copies.is_empty() {
             self.finish(&after).await;
         }
@@ -280,7 +284,7 @@ impl Attempt<'_> {
 
     /// Lets the copies of a planned promotion wait that the items concern. Those in `begun` wait only for answers.
     fn wait_for(&mut self, items: Vec<LeftBehind>, begun: &BTreeSet<TopicId>) {
-        if self.now {
+        if self.promotion.now {
             return;
         }
         let (promotion, mut waiting) = (&self.promotion, BTreeSet::new());
@@ -332,7 +336,9 @@ impl Attempt<'_> {
                 .filter(|count| is_counted && (*count > 0 || items.is_empty()));
             tracing::info!(mirror = name, topic = copy.name, ?missing, "topic promoted");
             let answered = !items.iter().any(|it| it.is_unknown());
-            SealedCopy { topic: copy.id, missing, answered, queues: copy.queues.len() as u32 }
+            let queues = copy.queues.len() as u32;
+            let ordered_queues = copy.ordered().len() as u32;
+            SealedCopy { topic: copy.id, missing, answered, queues, ordered_queues }
         };
         let copies = promotion.copies.iter().map(sealed).collect();
         let is_kept = promotion.catalog.feature_level >= FeatureLevel::HANDOVER;

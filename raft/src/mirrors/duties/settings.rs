@@ -238,9 +238,12 @@ pub(super) fn differences(
 /// see [`Original::has_outgrown`]. If it missed a spread, a message group would continue in another queue, and overtake its copied
 /// messages.
 fn has_layout_of(copy: &Topic, original: &Original) -> bool {
-    copy.kind == original.kind
-        && copy.queues.len() >= original.queues as usize
-        && copy.ordered().len() >= original.ordered_queues as usize
+    copy.kind == original.kind && has_queues_of(copy, original)
+}
+
+/// As [`has_layout_of`], whatever the types are.
+pub(super) fn has_queues_of(copy: &Topic, original: &Original) -> bool {
+    copy.queues.len() >= original.queues as usize && copy.ordered().len() >= original.ordered_queues as usize
 }
 
 fn copy_of<'c>(catalog: &'c Catalog, mirror: &Mirror, original: &Original) -> Option<&'c Topic> {

@@ -27,8 +27,8 @@ use crate::routing::submit::unexpected;
 type Messages = Vec<(MirroredMessage, Option<Due>)>;
 
 impl Promotion<'_> {
-    /// Takes over the rest of each copy with delayed messages. Returns the failures. `now`: see [`TAKE_OVER_BEHIND_MAX`].
-    pub async fn take_delayed(&self, comparison: &Comparison, now: bool) -> Vec<LeftBehind> {
+    /// Takes over the rest of each copy with delayed messages. Returns the failures. With `now`, see [`TAKE_OVER_BEHIND_MAX`].
+    pub async fn take_delayed(&self, comparison: &Comparison) -> Vec<LeftBehind> {
         let mut work = Vec::new();
         for copy in &self.copies {
             let Some(pairs) = comparison.queues.get(&copy.id) else { continue };
@@ -36,7 +36,8 @@ impl Promotion<'_> {
             let continued = pairs.iter().filter(|it| !comparison.has_other_history(it));
             for pair in continued.filter(|it| waits && it.next < it.there.final_end()) {
                 let behind = pair.there.end.checked_sub(pair.next);
-                if pair.has_begun || behind.is_some_and(|behind| !now || behind <= TAKE_OVER_BEHIND_MAX) {
+                if pair.has_begun || behind.is_some_and(|behind| !self.now || behind <= TAKE_OVER_BEHIND_MAX)
+                {
                     work.push((*copy, &pair.there.queue));
                 }
             }

@@ -11,6 +11,7 @@ use crate::mirrors::Compared;
 const MESSAGES: &str = "messages";
 const UNKNOWN: &str = "unknown";
 const FINISHED_GROUP: &str = "finished_group";
+const REPEATS: &str = "repeats";
 const OLD_RETRIES: &str = "old_retries";
 const PROMOTED_NAME: &str = "promoted_name";
 const COMPARED_BROKERS: &str = "compared_brokers";
@@ -72,6 +73,10 @@ pub enum Cause {
     FinishedGroup,
     /// A FIFO consumer group has messages from before a spread. A copy has no fences, so later messages could overtake them.
     BehindSpread,
+    /// A copy lacks queues or a spread of its original, and cannot get them.
+    Outgrown,
+    /// At most this many messages that a consumer group has finished at the source, and gets again from the sealed copy.
+    Repeats(u64),
     /// The source has reported only the beginning of a consumer group's progress.
     Unacked,
     /// Messages that a reset at the source has brought back for a consumer group, which has its own progress in the copy.
@@ -221,6 +226,22 @@ impl LeftBehind {
                      copy: let its consumers finish them at the source, or delete its subscription there"
                 ),
             ),
+            Cause::Outgrown => (
+                "settings",
+                None,
+                format!(
+                    "{of} has more queues or a later spread at the source, so a message group can continue in another queue here: \
+                     where order matters, let the consumers finish before you start the producers"
+                ),
+            ),
+            Cause::Repeats(count) => (
+                REPEATS,
+                Some(count),
+                format!(
+                    "{reader} gets up to {count} messages of {of} again, because its last progress at the source is not copied: stop \
+                     its consumers there"
+                ),
+            ),
             Cause::Unacked => (
                 "group",
                 None,
@@ -281,7 +302,8 @@ impl LeftBehind {
 
     /// Whether no message is known to be lost by it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
-        [FINISHED_GROUP, OLD_RETRIES, PROMOTED_NAME].contains(&self.kind.as_str()) || self.is_for_dry_run()
+        [FINISHED_GROUP, REPEATS, OLD_RETRIES, PROMOTED_NAME].contains(&self.kind.as_str())
+            || self.is_for_dry_run()
     }
 
     /// Whether only a dry run lists it. Scripts expect an empty list after a promotion that left nothing behind.

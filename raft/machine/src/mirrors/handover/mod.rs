@@ -60,6 +60,9 @@ pub enum HandoverQuery {
     /// At the source: for each consumer group 1 if it has a cursor in one of these topics, or else 0. `None`: in any topic. Needs
     /// [`crate::features::FeatureLevel::LASTING_KEEPING`].
     Subscribes(Option<BTreeSet<TopicId>>, Vec<ConsumerGroupId>),
+    /// At the copy: for cursors of the source, how many of their finished messages the consumer group gets here. Needs
+    /// [`crate::features::FeatureLevel::COUNTED_REPEATS`].
+    Repeated(Vec<CursorPlace>),
 }
 
 /// The rows of handovers in a broker group.

@@ -46,10 +46,13 @@ fn a_copy_has_the_queues_of_the_original_and_follows_it() {
         meta.machine.catalog().mirror_of(&anew).is_some(),
         "it takes no sends before all broker groups sealed it"
     );
-    // A promotion with `now` does not wait for the source, so it seals the queues that it has found.
     let found = meta.act(copy(original("orders", 8, 9)));
-    assert!(matches!(found, Outcome::Topic(topic) if topic.queues.len() == 6), "no queue is added");
-    let sealed = SealedCopy { topic: anew.id, missing: Some(3), answered: false, queues: 0 };
+    assert!(
+        matches!(found, Outcome::Topic(topic) if topic.queues.len() == 6),
+        "older nodes would add no queue"
+    );
+    let sealed =
+        SealedCopy { topic: anew.id, missing: Some(3), answered: false, queues: 0, ordered_queues: 0 };
     let promoted = MirrorAction::Promoted {
         compared: None,
         left_behind: Vec::new(),
@@ -69,11 +72,17 @@ fn a_copy_has_the_queues_of_the_original_and_follows_it() {
 }
 
 #[test]
-fn a_copy_grows_during_a_planned_promotion_which_must_seal_all_its_queues() {
+fn a_copy_grows_during_a_promotion_which_must_compare_its_last_layout() {
+    for now in [false, true] {
+        grow_during_promotion(now);
+    }
+}
+
+fn grow_during_promotion(now: bool) {
     let mut meta = Meta::with_groups(&[1, 2]);
     meta.act(mirror());
     meta.act(copy(original("orders", 5, 3)));
-    meta.act(promote(None, false));
+    meta.act(promote(None, now));
     let layout = |meta: &mut Meta, id, queues, ordered_queues| {
         let found = meta.act(copy(Original { ordered_queues, ..original("orders", id, queues) }));
         let Outcome::Topic(topic) = found else { panic!("no copy") };
@@ -87,8 +96,8 @@ fn a_copy_grows_during_a_planned_promotion_which_must_seal_all_its_queues() {
     assert_eq!(layout(&mut meta, 5, 6, 2), (6, 6), "an older description");
 
     let topic = meta.machine.catalog().topics["orders"].id;
-    for (queues, is_written) in [(3, true), (6, false)] {
-        let copies = vec![SealedCopy { topic, missing: Some(0), answered: true, queues }];
+    for (queues, ordered_queues, is_written) in [(3, 2, true), (6, 2, true), (6, 6, false)] {
+        let copies = vec![SealedCopy { topic, missing: Some(0), answered: true, queues, ordered_queues }];
         let (name, left_behind) = ("dr".into(), Vec::new());
         meta.act(MetaAction::Mirror(MirrorAction::Promoted { name, copies, left_behind, compared: None }));
         assert_eq!(meta.machine.catalog().mirrors["dr"].copies["orders"].is_written(), is_written);

@@ -169,7 +169,8 @@ fn settings_follow_the_source_unless_an_operator_has_changed_them() {
     meta.reopened();
     meta.act(follow(2));
     assert_eq!(state(&meta), (TopicType::Mixed, Some(2), Some(7), None));
-    let copies = vec![SealedCopy { topic: made.id, missing: Some(0), answered: true, queues: 0 }];
+    let copies =
+        vec![SealedCopy { topic: made.id, missing: Some(0), answered: true, queues: 0, ordered_queues: 0 }];
     meta.act(MetaAction::Mirror(MirrorAction::Promoted {
         name: "dr".into(),
         copies,
@@ -178,6 +179,28 @@ fn settings_follow_the_source_unless_an_operator_has_changed_them() {
     }));
     meta.act(follow(3));
     assert_eq!(state(&meta), (TopicType::Mixed, Some(2), Some(7), Some(2)));
+}
+
+#[test]
+fn messages_that_are_finished_only_at_the_source_are_counted() {
+    let mut target = Target::new();
+    target.append(0, &[0, 1, 2, 3, 4, 5], 6);
+    let repeated = |target: &Target, next, unacked: &[u64]| {
+        let unacked = unacked.to_vec();
+        let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next, unacked, retried: Vec::new() };
+        target.0.machine.repeated(&place)
+    };
+    assert_eq!(repeated(&target, 3, &[1]), 2, "no cursor is copied");
+    target.one(place(4, &[2]));
+    assert_eq!(repeated(&target, 4, &[2]), 0, "nothing has changed at the source");
+    assert_eq!(repeated(&target, 6, &[2, 4, 5]), 0, "a lease finishes nothing");
+    assert_eq!(repeated(&target, 6, &[4]), 2, "2 and 5");
+    assert_eq!(repeated(&target, 9, &[7]), 3, "the copy ends before 6");
+    assert_eq!(repeated(&target, 1, &[]), 0, "a reset");
+    target.one(take(6, EPOCH_MS + 500));
+    assert_eq!(repeated(&target, 9, &[7]), 4, "6 waits here");
+    target.receive();
+    assert_eq!(repeated(&target, 9, &[]), 0, "the consumer group has its own progress");
 }
 
 #[test]
@@ -323,7 +346,8 @@ fn a_followed_start_moves_forward_only_in_the_copies_that_follow_and_in_later_to
     };
     let promote = |meta: &mut Meta, topic: &str| {
         let topic = meta.machine.catalog().topics[topic].id;
-        let copies = vec![SealedCopy { topic, missing: Some(0), answered: true, queues: 0 }];
+        let copies =
+            vec![SealedCopy { topic, missing: Some(0), answered: true, queues: 0, ordered_queues: 0 }];
         meta.act(MetaAction::Mirror(MirrorAction::Promoted {
             name: "dr".into(),
             copies,

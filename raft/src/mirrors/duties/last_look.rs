@@ -1,0 +1,142 @@
+//! Compares sealed copies with the layout of their originals, and with the progress of consumer groups at the source.
+//!
+//! A sealed copy gets no more messages and no more progress. So the source now shows every spread that a copied message has followed,
+//! and every acknowledgement that came too late. Nothing here depends on an earlier attempt, or on the node that made it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use machine::MirrorAction;
+use machine::catalog::Topic;
+use machine::features::FeatureLevel;
+use machine::handover::{Cause, HandoverQuery, LeftBehind};
+use machine::limits::MIRROR_PATTERNS_MAX;
+use machine::mirrors::{NewMirror, Original, matches};
+use machine::names::TopicId;
+use machine::request::RequestError;
+
+use super::cursors::Queues;
+use super::inventory::{Comparison, Promotion};
+use super::{in_time, sentence, settings};
+
+/// Numbers of messages, by the names of a topic and a consumer group.
+type Repeats = BTreeMap<(String, String), u64>;
+
+impl Promotion<'_> {
+    /// Returns the differences that stay. Removes the copies that get queues or a spread: the next attempt compares them again.
+    pub async fn look_last(&mut self, inventory: &Comparison) -> Vec<LeftBehind> {
+        if self.copies.iter().all(|copy| !inventory.queues.contains_key(&copy.id)) {
+            // An item already says that the source has not answered.
+            return Vec::new();
+        }
+        let repeats = self.repeats(inventory).await;
+        let found = match repeats {
+            Ok(repeats) => self.follow_layouts().await.map(|outgrown| [outgrown, repeats].concat()),
+            Err(why) => Err(why),
+        };
+        found.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)])
+    }
+
+    /// A warning for each consumer group and copy with messages that are finished only at the source.
+    async fn repeats(&self, inventory: &Comparison) -> Result<Vec<LeftBehind>, String> {
+        let Promotion { duties, catalog, mirror, client, .. } = *self;
+        if catalog.feature_level < FeatureLevel::COUNTED_REPEATS || mirror.link.groups.is_empty() {
+            return Ok(Vec::new());
+        }
+        // Offsets of two histories name different messages.
+        let uncounted = inventory.left_behind.iter().filter(|item| item.is_uncounted());
+        let uncounted: BTreeSet<&String> = uncounted.map(|item| &item.topic).collect();
+        let mut sums = Repeats::new();
+        for (group, mut some) in self.parts() {
+            some.retain(|(key, it)| {
+                inventory.queues.contains_key(&key.topic) && !uncounted.contains(&it.topic)
+            });
+            if !some.is_empty() {
+                let queues = Queues { duties, catalog, mirror, client, group, queues: &some };
+                in_time(self.deadline(), self.add_repeats(&queues, &mut sums)).await?;
+            }
+        }
+        sums.retain(|_, count| *count > 0);
+        let warning = |((topic, group), count): ((String, String), u64)| {
+            LeftBehind::new(&topic, &group, Cause::Repeats(count))
+        };
+        Ok(sums.into_iter().map(warning).collect())
+    }
+
+    async fn add_repeats(&self, queues: &Queues<'_>, sums: &mut Repeats) -> Result<(), String> {
+        let progress = queues.read(&[]).await?;
+        if progress.is_partial {
+            return Err("the source has not reported the last progress of consumer groups".to_owned());
+        }
+        let mut add = |topic: &str, group: &str, count: u64| {
+            let sum = sums.entry((topic.to_owned(), group.to_owned())).or_default();
+            *sum = sum.saturating_add(count);
+        };
+        let mut known = Vec::new();
+        let mut places = Vec::new();
+        for cursor in &progress.cursors {
+            if let Some((place, _)) = queues.here(std::slice::from_ref(cursor)).next() {
+                known.push(cursor);
+                places.push(place);
+            } else if progress.exact.contains(&cursor.group) {
+                // The consumer group is new at the source, so none of its progress is copied.
+                add(&cursor.topic, &cursor.group, cursor.next.saturating_sub(cursor.unacked.len() as u64));
+            }
+        }
+        let mirrors = self.duties.mirrors();
+        let counts = mirrors.ask_each(queues.group, places, HandoverQuery::Repeated, self.deadline());
+        for (cursor, count) in known.into_iter().zip(counts.await.map_err(sentence)?) {
+            add(&cursor.topic, &cursor.group, count);
+        }
+        Ok(())
+    }
+
+    /// Gives the copies the queues and the spreads that they lack, and removes them. Returns an item for each one that cannot follow.
+    async fn follow_layouts(&mut self) -> Result<Vec<LeftBehind>, String> {
+        let originals = in_time(self.deadline(), self.originals()).await?;
+        let mut found = Vec::new();
+        let mut changed = BTreeSet::<TopicId>::new();
+        for copy in &self.copies {
+            let Some(original) = originals.get(&copy.name).filter(|it| self.is_outgrown(copy, it)) else {
+                continue;
+            };
+            if self.widen(original).await {
+                changed.insert(copy.id);
+            } else {
+                found.push(LeftBehind::new(&copy.name, "", Cause::Outgrown));
+            }
+        }
+        self.copies.retain(|copy| !changed.contains(&copy.id));
+        Ok(found)
+    }
+
+    /// The topics of the source by name. They include the originals that an update of the mirror has deselected.
+    async fn originals(&self) -> Result<BTreeMap<String, Original>, String> {
+        let link = &self.mirror.link;
+        let deselected = self.copies.iter().map(|copy| &copy.name).filter(|it| !matches(&link.topics, it));
+        let patterns: Vec<String> = link.topics.iter().chain(deselected).cloned().collect();
+        let mut originals = BTreeMap::new();
+        for some in patterns.chunks(MIRROR_PATTERNS_MAX) {
+            let only_topics = NewMirror { topics: some.to_vec(), groups: Vec::new(), ..link.clone() };
+            let mut facts = self.client.describe(&only_topics).await?;
+            link.check_source(facts.cluster)?;
+            settings::within_level(&mut facts, self.catalog.feature_level);
+            originals.extend(facts.topics.into_iter().map(|it| (it.name.clone(), it)));
+        }
+        Ok(originals)
+    }
+
+    fn is_outgrown(&self, copy: &Topic, original: &Original) -> bool {
+        self.mirror.copies[&copy.name].original == original.id && !settings::has_queues_of(copy, original)
+    }
+
+    /// Whether the copy of this topic may have got its layout. After an unknown outcome, the next attempt sees the result.
+    async fn widen(&self, original: &Original) -> bool {
+        let Promotion { duties, catalog, mirror, .. } = *self;
+        if mirror.paused || !original.has_outgrown(&mirror.copies[&original.name], catalog) {
+            return false;
+        }
+        let copy = MirrorAction::Copy { mirror: mirror.link.name.clone(), original: original.clone() };
+        let outcome = duties.requests.change_mirror(copy, self.deadline()).await;
+        !matches!(outcome, Err(RequestError::Rejected(_)))
+    }
+}
