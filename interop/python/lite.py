@@ -81,7 +81,8 @@ def subscribe_first(consumer, name):
 
 def changes(options, producer, kind):
     first, second, third = (f"{kind.__name__}-{number}" for number in (1, 2, 3))
-    for name in (first, second, third):
+    # This client sends each letter of a new name as a name. The broker must not subscribe it to the lite topic "1".
+    for name in (first, second, third, "1"):
         send(options, producer, name, "begin")
     source = kind(options)
     subscribe_first(source.consumer, first)

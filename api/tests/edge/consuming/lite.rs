@@ -76,6 +76,26 @@ async fn a_client_gets_the_lite_topics_that_it_subscribes_to() {
 }
 
 #[tokio::test]
+async fn the_letters_that_the_python_client_adds_are_one_name() {
+    use LiteSubscriptionAction::{CompleteAdd, PartialAdd};
+    let server = Server::start().await;
+    server.topic("devices", TopicType::Lite, 1).await;
+    let java = server.client("java").await;
+    let python = Client { language: "PYTHON", ..server.client("python").await };
+    for name in ["1", "2", "121", "3", "4", "34"] {
+        java.send(lite(name, name)).await;
+    }
+    assert_eq!(sync(&python, PartialAdd, &["1", "2", "1"]).await, Code::Ok);
+    assert_eq!(sorted(&python, 5_000).await, ["121"]);
+
+    // The letters of its whole list, and those of other clients, are names.
+    assert_eq!(sync(&python, CompleteAdd, &["1", "2"]).await, Code::Ok);
+    assert_eq!(sorted(&python, 5_000).await, ["1", "2"]);
+    assert_eq!(sync(&java, PartialAdd, &["3", "4"]).await, Code::Ok);
+    assert_eq!(sorted(&java, 5_000).await, ["3", "4"]);
+}
+
+#[tokio::test]
 async fn a_message_of_a_lite_topic_is_settled_or_comes_again() {
     let server = Server::start().await;
     server.topic("devices", TopicType::Lite, 4).await;

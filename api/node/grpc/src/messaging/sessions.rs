@@ -1,5 +1,6 @@
 //! The methods that keep a client's session.
 
+use broker::caller::ClientLanguage;
 use broker::session::lite::Change;
 use broker::{Broker, Caller, Fault};
 use machine::catalog::StartFrom;
@@ -47,13 +48,20 @@ pub async fn subscribe_lite(
 ) -> Result<SyncLiteSubscriptionResponse, Fault> {
     let consumer = consumer(broker, caller, &request.topic, &request.group)?;
     let change = match (request.action(), request.lite_topic_set) {
-        (LiteSubscriptionAction::PartialAdd, names) => Change::Add(names),
+        (LiteSubscriptionAction::PartialAdd, names) => Change::Add(added_names(caller.language, names)),
         (LiteSubscriptionAction::PartialRemove, names) => Change::Remove(names),
         (LiteSubscriptionAction::CompleteAdd, names) => Change::Replace(names),
         (LiteSubscriptionAction::CompleteRemove, _) => Change::Replace(Vec::new()),
     };
     consumer.subscribe_lite(change, start(request.offset_option.as_ref())).await?;
     Ok(Default::default())
+}
+
+/// The lite topics that a client means to add. The Python client adds one at a time, and version 5.1.2 sends each letter of its
+/// name as a name. Taken literally, a subscription to `12` would read the lite topics `1` and `2` until the next whole list.
+fn added_names(language: ClientLanguage, names: Vec<String>) -> Vec<String> {
+    let is_spelled = names.len() > 1 && names.iter().all(|name| name.chars().count() == 1);
+    if language == ClientLanguage::Python && is_spelled { vec![names.concat()] } else { names }
 }
 
 /// The start in a lite topic that the consumer group has not read yet.
