@@ -361,6 +361,9 @@ fn an_import_keeps_the_flag_and_the_compression_of_rocketmq_4() {
     node.run("ledgermq receive old -g once --max 3 --wait 60s --nack");
     until("the dead letters", || node.stored("%DLQ%once") == 3);
     assert_eq!(flags("ledgermq topic export %DLQ%once"), [a, b, d]);
+    assert_eq!(flags("ledgermq dlq export once | tee letters"), [a, b, d]);
+    node.run("ledgermq send repaired --from-file letters");
+    assert_eq!(flags("ledgermq topic export repaired"), [a, b, d]);
     node.run("sed s/lz4/rar/ rows > wrong");
     node.fails(1, "cat wrong | ledgermq topic import other --from-file -", &["lz4 or zstd"]);
 }

@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
 use terminal::{CommonArgs, Running, ask};
+use wire::flags::Flags;
 use wire::moment::{Span, print_unix_ms};
 use wire::printable::one_line;
 use wire::properties::BROKER_PROPERTIES;
@@ -17,6 +18,7 @@ use wire::table::table;
 
 use super::dlq_export::ExportArgs;
 use super::dlq_handle::{Action, discard, resend, retry};
+use super::record::put_flags;
 use super::{body, failures, times};
 
 /// Characters of a body that a table shows.
@@ -270,6 +272,7 @@ pub(super) fn facts(letter: &admin::DeadLetter) -> Map<String, Value> {
         "resent_unix_ms": letter.resent_offset.map(|_| letter.resent_unix_ms),
         "state": handled.map_or("open", Action::done), "handled_unix_ms": handled.map(|_| letter.resent_unix_ms),
     });
-    let Value::Object(fields) = value else { unreachable!("made as an object") };
+    let Value::Object(mut fields) = value else { unreachable!("made as an object") };
+    put_flags(Flags::of_fields(letter.rocketmq_flag, letter.rocketmq_compression.as_deref()), &mut fields);
     fields
 }

@@ -93,13 +93,9 @@ pub fn mark_empty_body(fields: &mut Map<String, Value>) {
 }
 
 /// Adds [`FLAG`] and [`COMPRESSION`] to the line of a message that has them.
-fn put_flags(flags: Flags, fields: &mut Map<String, Value>) {
-    if flags.flag != 0 {
-        fields.insert(FLAG.to_owned(), flags.flag.into());
-    }
-    if let Some(compression) = flags.compression {
-        fields.insert(COMPRESSION.to_owned(), compression.name().into());
-    }
+pub fn put_flags(flags: Flags, fields: &mut Map<String, Value>) {
+    fields.extend(flags.flag_field().map(|flag| (FLAG.to_owned(), flag.into())));
+    fields.extend(flags.compression_field().map(|name| (COMPRESSION.to_owned(), name.into())));
 }
 
 /// Makes a message without another type a part of the order of a queue. Only a call with [`Content::Exported`] can ask for that.

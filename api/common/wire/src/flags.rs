@@ -74,6 +74,21 @@ impl Flags {
         Flags::parse(value.as_ref())
     }
 
+    /// The flags in the two fields of a message of the admin API.
+    pub fn of_fields(flag: Option<i32>, compression: Option<&str>) -> Flags {
+        Flags { flag: flag.unwrap_or(0), compression: compression.and_then(Compression::named) }
+    }
+
+    /// The field `rocketmq_flag`. `None` for 0, which a message without a flag has.
+    pub fn flag_field(self) -> Option<i32> {
+        (self.flag != 0).then_some(self.flag)
+    }
+
+    /// The field `rocketmq_compression`.
+    pub fn compression_field(self) -> Option<String> {
+        self.compression.map(|it| it.name().to_owned())
+    }
+
     /// The name and the value of their property.
     pub fn property(self) -> (String, String) {
         (PROPERTY.to_owned(), self.to_string())

@@ -19,8 +19,8 @@ export const FORMATS = {
 const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 const hex = (data: Uint8Array): string => Array.from(data, (byte) => HEX[byte]).join("");
 
-function jsonLine({ facts, body, gzip, body_truncated, ...content }: Exported): string {
-  const marks = { ...(gzip && { gzip }), ...(body_truncated && { body_truncated }) };
+function jsonLine({ facts, body, gzip, body_truncated, rocketmq_flag, rocketmq_compression, ...content }: Exported): string {
+  const marks = Object.fromEntries(Object.entries({ gzip, body_truncated, rocketmq_flag, rocketmq_compression }).filter(([, it]) => it));
   return `${JSON.stringify({ ...facts, ...content, ...marks, ...exactBody(body) })}\n`;
 }
 
@@ -64,6 +64,8 @@ function cellsOf(message: Exported): Record<string, Cell> {
     body_hex: text === null ? hex(message.body.subarray(0, CELL_CHARACTERS / 2)) : null,
     body_truncated: message.body_truncated || isCut,
     gzip: message.gzip,
+    rocketmq_flag: message.rocketmq_flag,
+    rocketmq_compression: message.rocketmq_compression,
   };
 }
 

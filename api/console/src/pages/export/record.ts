@@ -16,12 +16,16 @@ export interface Exported {
   body: Uint8Array;
   /** Whether the body is still compressed: it is damaged, or too large to send otherwise. */
   gzip: boolean;
+  /** The flag that a producer of RocketMQ 4 has set. */
+  rocketmq_flag: number | null;
+  /** lz4 or zstd, if the body still has this compression. */
+  rocketmq_compression: string | null;
   /** Whether the end of the body is missing. A send refuses such a message. */
   body_truncated: boolean;
 }
 
-// The broker adds these to a message, and replaces them in a send.
-const BROKER_PROPERTIES = ["__SHARDINGKEY", "__transactionId__"];
+// The broker adds these to a message. Other fields have the message group and the flags of RocketMQ 4.
+const BROKER_PROPERTIES = ["__SHARDINGKEY", "__transactionId__", "MQ2_FLAG"];
 
 export async function ofMessage(message: FoundMessage): Promise<Exported> {
   const { message_id, topic, queue, offset, stored_unix_ms, due_unix_ms, in_transaction, given_up } = message;
@@ -68,5 +72,7 @@ async function contentOf(message: FoundMessage | DeadLetter): Promise<Omit<Expor
     properties: Object.fromEntries(Object.entries(message.properties).filter(([name]) => !BROKER_PROPERTIES.includes(name))),
     body: plain ?? sent,
     gzip: message.gzip && plain === null,
+    rocketmq_flag: message.rocketmq_flag ?? null,
+    rocketmq_compression: message.rocketmq_compression ?? null,
   };
 }

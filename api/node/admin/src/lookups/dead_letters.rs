@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use wire::properties::is_reserved;
 
 use super::failures;
+use super::find::flags_of;
 use crate::limits::DEAD_LETTERS_BYTES_MAX;
 
 /// The topic of a consumer group's dead letters. It outlives a group that was deleted below feature level 9.
@@ -109,6 +110,7 @@ fn asked_for(
     let from = catalog.topic_by_id(letter.from.topic).filter(|_| !letter.is_copy());
     let record_topic = record.as_ref().map(|record| record.topic.clone());
     let discarded = letter.handling == Some(Handling::Discarded);
+    let flags = record.as_ref().map(flags_of).unwrap_or_default();
     Some(DeadLetter {
         queue: letter.queue.number,
         offset: letter.offset.0,
@@ -138,6 +140,8 @@ fn asked_for(
         tag: record.as_ref().and_then(|record| record.tag.clone()).unwrap_or_default(),
         keys: record.as_ref().map(|record| record.keys.clone()).unwrap_or_default(),
         gzip: record.as_ref().is_some_and(|record| record.body_encoding == BodyEncoding::Gzip),
+        rocketmq_flag: flags.flag_field(),
+        rocketmq_compression: flags.compression_field(),
         body: record.map(|record| record.body).unwrap_or_default(),
         ..DeadLetter::default()
     })

@@ -16,6 +16,7 @@ use proto::admin::{self, MessagePlace, QueryMessagesRequest, QueryMessagesRespon
 use raft::node::{FoundMessage, MessagePage, MessageQuery};
 use store::record::{BodyEncoding, MessageRecord};
 use tokio::time::Instant;
+use wire::flags::Flags;
 use wire::properties::WAIT;
 
 use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX, SEARCHED_TOPICS_MAX};
@@ -172,6 +173,11 @@ pub fn found_record(found: &FoundMessage) -> Result<MessageRecord, Fault> {
     MessageRecord::decode(&found.record).map_err(|error| Fault::Corrupted(errors::text!("{error}")))
 }
 
+/// The flags that a producer of RocketMQ 4 has given to a message.
+pub(super) fn flags_of(record: &MessageRecord) -> Flags {
+    Flags::among(record.properties.iter().map(|(name, value)| (name, value))).unwrap_or_default()
+}
+
 /// Converts a message for the admin API. `None` if its record cannot be decoded.
 pub(super) fn wire_message(topic: &Topic, found: &FoundMessage) -> Option<admin::FoundMessage> {
     let record = MessageRecord::decode(&found.record)
@@ -182,6 +188,7 @@ pub(super) fn wire_message(topic: &Topic, found: &FoundMessage) -> Option<admin:
         Some(Wait::Timer { due_ms }) => Some(due_ms as i64),
         _ => None,
     };
+    let flags = flags_of(&record);
     Some(admin::FoundMessage {
         topic: topic.name.clone(),
         original_topic: record.topic,
@@ -207,6 +214,8 @@ pub(super) fn wire_message(topic: &Topic, found: &FoundMessage) -> Option<admin:
         priority: record.priority.map(|priority| priority as i32),
         lite_topic: record.lite_topic,
         trace_context: record.trace_context,
+        rocketmq_flag: flags.flag_field(),
+        rocketmq_compression: flags.compression_field(),
         ..Default::default()
     })
 }
