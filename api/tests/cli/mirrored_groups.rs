@@ -86,6 +86,27 @@ fn a_look_at_a_copy_leaves_the_progress_of_a_group_that_is_selected_later_to_the
 }
 
 #[test]
+fn a_look_at_a_copy_creates_no_consumer_group() {
+    let (source, copy) = (Node::start(), Node::start());
+    source.run(
+        "ledgermq topic create orders --queues 1; ledgermq group create billing --fifo
+         for body in done unread; do ledgermq send orders --body $body; done
+         ledgermq receive orders -g billing --wait 60s",
+    );
+    copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{} --topics orders", source.port));
+    until("the copy", || copy.run("ledgermq topic list").contains("orders"));
+    let receive = "ledgermq receive orders -g billing --wait 60s -o raw";
+    let seen = copy.run(&format!("{receive} --no-ack --max 2"));
+    assert_eq!(seen.lines().collect::<Vec<_>>(), ["done", "unread"]);
+    let groups = copy.run("ledgermq group list");
+    assert!(!groups.contains("billing"), "{groups}");
+
+    // A consumer group without order could not become the copy of this one.
+    copy.run("ledgermq mirror update dr --groups billing; ledgermq mirror promote dr --yes");
+    assert_eq!(copy.run(receive).trim(), "unread");
+}
+
+#[test]
 fn a_promotion_copies_the_subscriptions_to_a_topic_without_messages() {
     let source = Node::start();
     source.run(

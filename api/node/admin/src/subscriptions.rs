@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use broker::access::permission;
+use broker::operations::offsets::offset_of;
 use broker::{Administrator, Caller, Fault, resolve};
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, ConsumerGroup, RETRIES_PREFIX, StartFrom, Topic, TopicType};
+use machine::command::OffsetTarget;
 use machine::features::FeatureLevel;
 use machine::names::QueueKey;
 use machine::request::RequestError;
@@ -154,58 +156,92 @@ pub(super) async fn plan_look(
         // It may be a new copy, which this node would know by the time of the receive.
         catalog = broker.node.mirrors().confirmed_catalog(deadline).await?;
     }
+    let Some(topic) = catalog.topics.get(&request.topic).filter(|it| it.kind != TopicType::Lite) else {
+        return Ok(PlanLookResponse::default());
+    };
     // The selection of the mirror does not matter: it can get the consumer group later.
-    let is_copied = catalog.topics.get(&request.topic).is_some_and(|it| catalog.mirror_of(it).is_some());
-    match plan(broker, caller, &catalog, request, is_copied, deadline).await {
-        Err(_) if !is_copied => Ok(PlanLookResponse::default()),
-        planned => planned,
-    }
+    let planned = match catalog.mirror_of(topic) {
+        Some(_) => plan_in_copy(broker, caller, &catalog, topic, &request.group, deadline).await?,
+        None => plan(broker, caller, &catalog, topic, &request.group, deadline).await.unwrap_or_default(),
+    };
+    Ok(planned.unwrap_or_default())
 }
 
 /// A lease subscribes. That makes a topic with `keep` keep its messages for the consumer group. And the first subscription of a
-/// consumer group, to any topic, ends its keeping in all others. After a lease in a copy, the mirror no longer moves the cursor.
+/// consumer group, to any topic, ends its keeping in all others. `None`: the client may lease.
 async fn plan(
     broker: &Administrator<'_>,
     caller: &Caller,
     catalog: &Catalog,
-    request: &PlanLookRequest,
-    is_copied: bool,
+    topic: &Topic,
+    name: &str,
     deadline: Instant,
-) -> Result<PlanLookResponse, Fault> {
-    let (offsets, leases) = (broker.node.offsets(), PlanLookResponse::default());
-    let Some(topic) = catalog.topics.get(&request.topic).filter(|it| it.kind != TopicType::Lite) else {
-        return Ok(leases);
-    };
-    let known = catalog.consumers.get(&request.group);
-    if !topic.settings.keeps_unacknowledged() && !is_copied {
+) -> Result<Option<PlanLookResponse>, Fault> {
+    let offsets = broker.node.offsets();
+    let known = catalog.consumers.get(name);
+    if !topic.settings.keeps_unacknowledged() {
         let Some(group) = known.filter(|it| !it.is_in_use() && keeping::applies(catalog)) else {
-            return Ok(leases);
+            return Ok(None);
         };
         let retries = group.retries_in(catalog).map(|topic| topic.id);
         if offsets.topics_read(group.id, soon(deadline)).await?.iter().any(|read| Some(*read) != retries) {
-            return Ok(leases);
+            return Ok(None);
         }
     }
-    let group =
-        resolve::consumer(broker, caller, &request.group, topic.kind == TopicType::Fifo, deadline).await?;
-    let cursors = if is_copied {
-        copied_progress(broker, topic, &group, deadline).await?
-    } else {
-        let places = offsets.cursors(topic, Some(group.id), soon(deadline)).await?;
-        places.iter().all(|place| !place.begun).then(Vec::new)
-    };
-    let Some(cursors) = cursors else { return Ok(leases) };
+    let group = resolve::consumer(broker, caller, name, topic.kind == TopicType::Fifo, deadline).await?;
+    if offsets.cursors(topic, Some(group.id), soon(deadline)).await?.iter().any(|place| place.begun) {
+        return Ok(None);
+    }
     if known.is_none() {
         // It exists only for this look, so no topic keeps messages for it.
         offsets.note_look(&group).await;
     }
-    Ok(PlanLookResponse {
+    Ok(Some(pulls_of(catalog, topic, &group)))
+}
+
+/// A look at a copy changes nothing. After a lease the mirror would no longer move the cursor, and a new consumer group would take
+/// the name of one that the mirror copies later, with other settings. `None`: the client may lease.
+async fn plan_in_copy(
+    broker: &Administrator<'_>,
+    caller: &Caller,
+    catalog: &Catalog,
+    topic: &Topic,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<PlanLookResponse>, Fault> {
+    let Some(group) = resolve::consumer_if_created(broker, caller, name, deadline).await? else {
+        let cursors = default_starts(broker, topic, deadline).await?;
+        let queues = topic.queues.len() as u32;
+        return Ok(Some(PlanLookResponse { pulls: true, queues, cursors, ..PlanLookResponse::default() }));
+    };
+    let cursors = copied_progress(broker, topic, &group, deadline).await?;
+    Ok(cursors.map(|cursors| PlanLookResponse { cursors, ..pulls_of(catalog, topic, &group) }))
+}
+
+/// The plan to pull all queues from the start of a consumer group.
+fn pulls_of(catalog: &Catalog, topic: &Topic, group: &ConsumerGroup) -> PlanLookResponse {
+    PlanLookResponse {
         pulls: true,
         queues: topic.queues.len() as u32,
-        start_unix_ms: catalog.start_of(&group, topic).time_ms() as i64,
+        start_unix_ms: catalog.start_of(group, topic).time_ms() as i64,
         paused: group.settings.paused,
-        cursors,
-    })
+        cursors: Vec::new(),
+    }
+}
+
+/// Where a new consumer group would start in each queue.
+async fn default_starts(
+    broker: &Administrator<'_>,
+    topic: &Topic,
+    deadline: Instant,
+) -> Result<Vec<SourceCursor>, Fault> {
+    let start = OffsetTarget::Start(broker.options.default_start);
+    let mut all = Vec::new();
+    for (queue, place) in (0..).zip(broker.node.offsets().cursors(topic, None, deadline).await?) {
+        let next_offset = offset_of(broker, (topic, queue), place.state, start, deadline).await?;
+        all.push(SourceCursor { queue, next_offset, ..SourceCursor::default() });
+    }
+    Ok(all)
 }
 
 /// The progress of a consumer group in each queue of a copy. `None` if its consumers work here: a pull would show their messages.

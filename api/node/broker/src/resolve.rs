@@ -191,7 +191,7 @@ pub async fn consumer(
         return Ok(consumer.clone());
     }
     check::name::group(name)?;
-    if broker.options.auto_create_groups && broker.access.may(caller, Action::Create, Target::group(name)) {
+    if may_create_group(broker, caller, name) {
         let new = NewConsumerGroup {
             name: name.to_owned(),
             fifo,
@@ -223,12 +223,30 @@ pub async fn waiting_consumer(
         return Ok(Some(consumer.clone()));
     }
     check::name::group(name)?;
-    let may_create =
-        broker.options.auto_create_groups && broker.access.may(caller, Action::Create, Target::group(name));
-    match may_create && broker.options.default_start == StartFrom::First {
+    match may_create_group(broker, caller, name) && broker.options.default_start == StartFrom::First {
         true => Ok(None),
         false => consumer(broker, caller, name, fifo, deadline).await.map(Some),
     }
+}
+
+/// As [`consumer`], but creates nothing. `None` for a missing consumer group that the caller's first receive would create.
+///
+/// # Errors
+/// [`Fault::IllegalGroup`], or [`Rejection::ConsumerNotFound`].
+pub async fn consumer_if_created(
+    broker: &Broker,
+    caller: &Caller,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<ConsumerGroup>, Fault> {
+    match known_consumer(&broker.node, name, deadline).await {
+        Err(_) if check::name::group(name).is_ok() && may_create_group(broker, caller, name) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+fn may_create_group(broker: &Broker, caller: &Caller, name: &str) -> bool {
+    broker.options.auto_create_groups && broker.access.may(caller, Action::Create, Target::group(name))
 }
 
 /// Finds a consumer group by name, without creating it.
