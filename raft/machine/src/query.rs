@@ -283,6 +283,18 @@ pub enum Query {
         /// The queue.
         queue: QueueKey,
     },
+    /// How many messages that a consumer group has read and not acknowledged a reset would skip. The answer is an
+    /// [`Answer::Offset`] with that number. Needs [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
+    Skips {
+        /// The consumer group.
+        consumer: ConsumerGroupId,
+        /// The queue.
+        queue: QueueKey,
+        /// The offset that the reset would set.
+        next: u64,
+        /// The start that the reset names. `None`: it names that offset.
+        start: Option<StartFrom>,
+    },
     /// The records at these offsets, also of retained messages. Needs [`crate::features::FeatureLevel::OWN_JOBS`].
     Records(Vec<(QueueKey, u64)>),
     /// The state of tiered storage. Needs [`crate::features::FeatureLevel::TIER`].

@@ -345,6 +345,9 @@ fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<A
         Query::IsPulled { consumer, queue } => {
             Ok(Answer::IsPulled(group.replica().broker().is_pulled(consumer, queue)))
         }
+        Query::Skips { consumer, queue, next, start } => {
+            Ok(Answer::Offset(group.replica().broker().unacked_skipped(consumer, queue, next, start)))
+        }
         Query::Records(offsets) => {
             super::records::places(group, &offsets).map(Answer::Records).map_err(failed)
         }

@@ -99,6 +99,33 @@ impl<'a> Offsets<'a> {
         })
     }
 
+    /// The number of [`Query::Skips`] for a reset that would set the offset `next`. `None` below its feature level.
+    ///
+    /// # Errors
+    /// As [`Offsets::cursor`].
+    #[inline(never)]
+    pub fn unacked_skipped(
+        self,
+        consumer: ConsumerGroupId,
+        (topic, number): (&'a Topic, u32),
+        (target, next): (OffsetTarget, u64),
+        deadline: Instant,
+    ) -> Reply<'a, Option<u64>> {
+        Box::pin(async move {
+            if !self.router.knows(FeatureLevel::PULL_SUBSCRIPTIONS) {
+                return Ok(None);
+            }
+            let (group, queue) = queue_of(topic, number)?;
+            let start = match target {
+                OffsetTarget::Start(start) => Some(start),
+                OffsetTarget::Offset(_) => None,
+            };
+            let query = Query::Skips { consumer, queue, next, start };
+            let skipped: u64 = self.requests.ask(group, query, deadline).await?;
+            Ok(Some(skipped))
+        })
+    }
+
     /// Moves the cursors of a consumer group in all queues of a topic.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Shows and resets the offsets of consumer groups.
 
+use broker::ended::Counter;
 use broker::operations::offsets::{offset_of, within};
 use broker::{Administrator, Fault};
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
@@ -106,13 +107,17 @@ async fn preview(
         let (name, last) = (&topic.name, places.len().saturating_sub(1));
         return Err(Fault::BadRequest(errors::queue_missing_in(name, last, queue)));
     }
+    let catalog = broker.node.catalog();
+    let counter = Counter { broker, catalog: &catalog, deadline };
     let mut effects = Vec::new();
     for (number, place) in (0u32..).zip(&mut places) {
         if only.is_some_and(|only| only != number) {
             continue;
         }
         let to = offset_of(broker, (topic, number), place.state, target, deadline).await?;
-        effects.push(reset_effect(number, place, to));
+        let skipped =
+            counter.skipped_by_reset(Some(group.id), (topic, number), place.state, (target, to)).await?;
+        effects.push(reset_effect(number, place, to, skipped));
         place.state = place.state.moved_to(to);
     }
     Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect(), warning: None, effects })

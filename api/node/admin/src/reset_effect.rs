@@ -1,16 +1,15 @@
-//! Counts the messages that a reset would deliver again or skip in one queue.
+//! Counts the messages that a reset would deliver again in one queue.
 
 use machine::query::QueuePlace;
 use proto::admin::ResetEffect;
 
-/// The effect of moving a cursor to `to`, which is between the queue's first offset and its end.
-pub(super) fn reset_effect(queue: u32, place: &QueuePlace, to: u64) -> ResetEffect {
+/// The effect of moving a cursor to `to`, which is between the queue's first offset and its end, and skips `skipped` messages.
+pub(super) fn reset_effect(queue: u32, place: &QueuePlace, to: u64, skipped: u64) -> ResetEffect {
     let state = place.state;
     let read_after = state.next.saturating_sub(to);
     // Only the number of unacked messages and the first of them are known, so their number before `to` has two limits.
     let most = state.unsettled.min(to.saturating_sub(state.settled));
     let least = state.unsettled.saturating_sub(read_after).max(most.min(1));
-    let unread_before = to.saturating_sub(state.next.max(state.first)).min(state.unread());
 
     // The gaps of compaction are counted from the first offset on, and an unacked message can be older than that offset.
     let gaps_after =
@@ -22,7 +21,7 @@ pub(super) fn reset_effect(queue: u32, place: &QueuePlace, to: u64) -> ResetEffe
     ResetEffect {
         queue,
         delivered_again: if place.begun { acked_after } else { 0 },
-        skipped: most + unread_before,
+        skipped,
         at_most: least < most || has_uncounted_gaps || has_expired,
     }
 }
@@ -34,11 +33,11 @@ mod tests {
     use super::*;
 
     /// The effect in a queue with twelve messages, of which ten were read.
-    fn effect(unacked: &[u64], to: u64) -> (u64, u64, bool) {
+    fn effect(unacked: &[u64], to: u64) -> (u64, bool) {
         let (settled, unsettled) = (unacked.first().copied().unwrap_or(10), unacked.len() as u64);
         let state = QueueState { end: 12, next: 10, settled, unsettled, ..QueueState::default() };
-        let effect = reset_effect(0, &QueuePlace { state, begun: true }, to);
-        (effect.delivered_again, effect.skipped, effect.at_most)
+        let effect = reset_effect(0, &QueuePlace { state, begun: true }, to, 0);
+        (effect.delivered_again, effect.at_most)
     }
 
     #[test]
@@ -47,14 +46,12 @@ mod tests {
             let unacked: Vec<u64> = (0..10u64).filter(|offset| set & (1u32 << *offset) != 0).collect();
             for to in 0..=12u64 {
                 let again = (to..10).filter(|offset| !unacked.contains(offset)).count() as u64;
-                let skipped =
-                    (0..to).filter(|offset| *offset >= 10 || unacked.contains(offset)).count() as u64;
                 let said = effect(&unacked, to);
-                if said.2 {
+                if said.1 {
                     assert!(unacked.len() > 1 && 0 < to && to < 10, "{unacked:?} to {to} must be exact");
-                    assert!(said.0 >= again && said.1 >= skipped, "{unacked:?} to {to}: {said:?}");
+                    assert!(said.0 >= again, "{unacked:?} to {to}: {said:?}");
                 } else {
-                    assert_eq!(said, (again, skipped, false), "{unacked:?} to {to}");
+                    assert_eq!(said, (again, false), "{unacked:?} to {to}");
                 }
             }
         }

@@ -74,6 +74,27 @@ impl<T: TableStore> Machine<T> {
         Ok(outcome)
     }
 
+    /// See [`crate::query::Query::Skips`].
+    pub fn unacked_skipped(
+        &self,
+        consumer: ConsumerGroupId,
+        queue: QueueKey,
+        next: u64,
+        start: Option<StartFrom>,
+    ) -> u64 {
+        let Some(cursor) = self.cursors.get(&CursorKey { consumer, queue }) else { return 0 };
+        let to = start.map_or(OffsetTarget::Offset(next), OffsetTarget::Start);
+        let first = self.queues.bounds(queue).0;
+        // Only a message that has left its queue can be before the new offset, and still be delivered.
+        let is_spared = |offset: &u64| {
+            let retained =
+                self.queues.retained_at(queue, *offset).filter(|_| cursor.retried.contains(offset));
+            retained.is_some_and(|(_, stored_ms)| !skips(to, first, *offset, stored_ms))
+        };
+        let before = cursor.unacked.offsets().take_while(|offset| *offset < next);
+        before.filter(|offset| !is_spared(offset)).count() as u64
+    }
+
     /// Makes retried messages dead letters again, before the cursor forgets them. Their first dead letters count as handled, so nothing
     /// else would keep or list them. `is_skipped` selects them by offset and store time. Returns the other retried messages.
     pub(super) fn return_retried(

@@ -1,6 +1,9 @@
 //! Counts the messages that acts would end. [`machine::rules::acts`] decides which those are.
 
-use machine::catalog::{Catalog, ConsumerGroup, DEAD_LETTERS_PREFIX, Topic};
+use machine::catalog::{
+    Catalog, ConsumerGroup, DEAD_LETTERS_PREFIX, RETRIES_PREFIX, StartFrom, Topic, TopicType,
+};
+use machine::command::OffsetTarget;
 use machine::names::ConsumerGroupId;
 use machine::request::QueueState;
 use machine::rules::acts::{Ending, Facts, Part};
@@ -47,8 +50,8 @@ impl Counter<'_> {
             Part::Skipped { reader, queue, to } => {
                 for (number, state) in (0..).zip(self.states(topic, *reader).await?) {
                     if queue.is_none_or(|queue| queue == number) {
-                        let to = offset_of(self.broker, (topic, number), state, *to, self.deadline).await?;
-                        count += unacknowledged_below(state, to);
+                        let next = offset_of(self.broker, (topic, number), state, *to, self.deadline).await?;
+                        count += self.skipped_by_reset(*reader, (topic, number), state, (*to, next)).await?;
                     }
                 }
             }
@@ -74,6 +77,37 @@ impl Counter<'_> {
             count = count.min(self.open_letters(topic).await?);
         }
         Ok(count)
+    }
+
+    /// The unacknowledged messages that a reset to `target`, whose offset is `next`, would skip in one queue. Below feature level 12 it
+    /// is an upper limit.
+    ///
+    /// # Errors
+    /// As [`Counter::facts`].
+    pub async fn skipped_by_reset(
+        &self,
+        reader: Option<ConsumerGroupId>,
+        (topic, number): (&Topic, u32),
+        mut state: QueueState,
+        (target, next): (OffsetTarget, u64),
+    ) -> Result<u64, Fault> {
+        // The lag in a topic of retries includes those that are not due. They have no offset yet, so no reset skips them.
+        let has_timers = topic.name.starts_with(RETRIES_PREFIX);
+        if has_timers {
+            state.unsettled = state.unsettled.min(state.next.saturating_sub(state.settled));
+        }
+        let most = unacknowledged_below(state, next);
+        let skips_all_read = target == OffsetTarget::Start(StartFrom::Last)
+            || next >= state.next && state.settled >= state.first;
+        // The state of a lite topic is a sum over queues that the query does not name.
+        let is_exact = most == 0
+            || state.unsettled == 0
+            || skips_all_read && !has_timers
+            || topic.kind == TopicType::Lite;
+        let Some(reader) = reader.filter(|_| !is_exact) else { return Ok(most) };
+        let offsets = self.broker.node.offsets();
+        let read = offsets.unacked_skipped(reader, (topic, number), (target, next), self.deadline).await?;
+        Ok(read.map_or(most, |read| most.min(read + unread_below(state, next))))
     }
 
     /// For each queue, the first offset at which one of the readers starts.
@@ -138,7 +172,11 @@ impl Counter<'_> {
 /// The unacknowledged messages below an offset. Among the messages that were read, it is an upper limit.
 fn unacknowledged_below(state: QueueState, offset: u64) -> u64 {
     match offset >= state.next {
-        true => state.unsettled + offset.saturating_sub(state.next.max(state.first)).min(state.unread()),
+        true => state.unsettled + unread_below(state, offset),
         false => state.unsettled.min(offset.saturating_sub(state.settled)),
     }
+}
+
+fn unread_below(state: QueueState, offset: u64) -> u64 {
+    offset.saturating_sub(state.next.max(state.first)).min(state.unread())
 }
