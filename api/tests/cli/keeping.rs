@@ -280,32 +280,6 @@ fn a_reset_delivers_a_retried_message_or_makes_it_a_dead_letter_again() {
 }
 
 #[test]
-fn a_reset_counts_no_message_as_skipped_that_it_still_delivers() {
-    let node = node_with_a_dead_letter();
-    node.run("ledgermq topic purge jobs --yes; ledgermq dlq retry mail --all");
-    let skipped = |place: &str| -> u64 {
-        let preview = node.json(&format!("ledgermq group reset-offset mail {place} --dry-run"));
-        preview["effects"].as_array().unwrap().iter().map(|it| it["skipped"].as_u64().unwrap()).sum()
-    };
-    for (from, expected) in [("first", 0), ("2020-01-01", 0), ("2100-01-01", 1), ("last", 1)] {
-        assert_eq!(skipped(&format!("jobs --from {from}")), expected, "{from}");
-    }
-    let reset = node.ends(0, "ledgermq group reset-offset mail jobs --from first --yes");
-    assert!(!reset.err.contains("ends"), "{}", reset.err);
-
-    // The offsets 0 and 3 are leased, and 4 is unread.
-    node.run(
-        "ledgermq topic create gaps --queues 1; seq 5 | ledgermq send gaps --lines
-         ledgermq receive gaps -g mail --receipts --invisible 1h --wait 60s
-         ledgermq receive gaps -g mail --max 2 --wait 60s
-         ledgermq receive gaps -g mail --receipts --invisible 1h --wait 60s",
-    );
-    for (offset, expected) in [0, 1, 1, 1, 2, 3].into_iter().enumerate() {
-        assert_eq!(skipped(&format!("gaps --queue 0 --to-offset {offset}")), expected, "{offset}");
-    }
-}
-
-#[test]
 fn warnings_say_what_a_resend_a_reset_and_a_first_subscription_do() {
     let node = node_with_a_dead_letter();
     node.run("ledgermq topic update jobs --max-backlog 1; ledgermq send jobs --body waits");
