@@ -45,8 +45,23 @@ fn apply_subscribes_before_a_topic_deletes_acknowledged_messages_sooner() {
                 [groups.late]\nfrom = 'last'\nsubscriptions = ['jobs']";
     let shown = node.run(&apply(file, "--yes"));
     let places =
-        ["subscription of consumer group mail", "~ topic jobs", "subscription of consumer group late"]
+        ["subscription of consumer group mail", "subscription of consumer group late", "~ topic jobs"]
             .map(|step| shown.find(step).expect(step));
     assert!(places[0] < places[1] && places[1] < places[2], "{shown}");
+    node.run(&apply(file, "--check"));
+}
+
+#[test]
+fn apply_counts_the_messages_that_a_subscription_skips_before_its_topic_gets_keep() {
+    let node = Node::start();
+    node.run("ledgermq topic create jobs; ledgermq send jobs --count 3");
+    let file =
+        "[topics.jobs]\nkeep = 'unacknowledged'\n[groups.late]\nfrom = 'last'\nsubscriptions = ['jobs']";
+    let asked = node.ends(2, &apply(file, "")).out;
+    assert!(asked.contains("3 unacknowledged messages of topic jobs"), "{asked}");
+    let places =
+        ["subscription of consumer group late", "~ topic jobs"].map(|step| asked.find(step).expect(step));
+    assert!(places[0] < places[1], "{asked}");
+    node.run(&apply(file, "--yes"));
     node.run(&apply(file, "--check"));
 }

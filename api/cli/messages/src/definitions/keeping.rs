@@ -1,5 +1,7 @@
 //! Finds the steps that end kept messages or open dead letters, so that `apply` asks before them.
 
+use std::collections::BTreeSet;
+
 use client::access::Broker;
 use machine::convert_topic_settings;
 use machine::rules::acts::can_end;
@@ -32,16 +34,17 @@ pub async fn add_losses(
     let is_previewed = |step: &Step| match &step.work {
         Work::Subscribe(_) | Work::CreateGroup(_) => subscribes,
         Work::CreateTopic(_) => subscribes || is_risky(wanted, cluster, step),
-        Work::UpdateTopic { before, after }
-            if !before.settings.keeps_unacknowledged() && after.settings.keeps_unacknowledged() =>
-        {
-            subscribes || is_risky(wanted, cluster, step)
-        }
-        _ => is_risky(wanted, cluster, step),
+        work => subscribes && work.sets_keep() || is_risky(wanted, cluster, step),
     };
-    let previewed = steps.iter_mut().filter(|step| is_previewed(step));
+    let before_keep = subscriptions_before_keep(steps);
+    let mut previewed: Vec<&mut Step> = steps.iter_mut().filter(|step| is_previewed(step)).collect();
+    // The broker counts skipped messages only in a topic with `keep`. So the preview has the subscriptions that skip after all updates.
+    previewed.sort_by_key(|step| {
+        let skips = matches!(step.work, Work::Subscribe(_)) && is_risky(wanted, cluster, step);
+        (step.work.names().0 == Verb::Delete, skips)
+    });
     let (steps, acts): (Vec<&mut Step>, Vec<admin::Act>) =
-        previewed.filter_map(|step| act(step).map(|act| (step, act))).unzip();
+        previewed.into_iter().filter_map(|step| act(step).map(|act| (step, act))).unzip();
     if acts.is_empty() {
         return Vec::new();
     }
@@ -49,6 +52,7 @@ pub async fn add_losses(
     for (index, step) in (0u32..).zip(steps) {
         if let Work::Subscribe(topic) = &step.work
             && preview.as_ref().is_ok_and(|it| it.refused_subscriptions.contains(&index))
+            && !before_keep.contains(&(step.name.clone(), topic.clone()))
         {
             warnings.push(format!(
                 "the broker will refuse to subscribe consumer group {} to topic {topic} for this user. The subscription can skip kept \
@@ -92,6 +96,22 @@ pub async fn add_losses(
         step.losses.extend(loss);
     }
     warnings
+}
+
+/// The consumer group and the topic of each subscription that is made before its topic gets `keep`. It skips no kept message.
+fn subscriptions_before_keep(steps: &[Step]) -> BTreeSet<(String, String)> {
+    let mut kept_later = BTreeSet::new();
+    let mut found = BTreeSet::new();
+    for step in steps.iter().rev() {
+        match &step.work {
+            Work::Subscribe(topic) if kept_later.contains(topic) => {
+                found.insert((step.name.clone(), topic.clone()));
+            }
+            work if work.sets_keep() => _ = kept_later.insert(&step.name),
+            _ => {}
+        }
+    }
+    found
 }
 
 /// Whether a step is taken to end messages if they cannot be counted.

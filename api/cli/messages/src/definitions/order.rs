@@ -31,10 +31,10 @@ enum Phase {
     Groups,
     /// The sort is stable, so subscriptions stay behind the topics.
     Topics,
+    /// Subscriptions that skip messages. The subscriptions from the first message exist by now, and keep those messages.
+    LaterStarts,
     /// See [`awaits_subscriber`].
     TopicsAfterSubscribers,
-    /// Subscriptions that skip messages. Their topics have `keep` by now, so the skipped messages are counted.
-    LaterStarts,
     /// Narrower and deleted rules. Nothing is deleted unless all steps up to here have succeeded.
     NarrowerRules((Rank, Effect)),
     /// Users that are demoted, enabled or deleted. The new secret of a demoted user follows, so that it never has the role.
@@ -127,7 +127,7 @@ fn starts_later(group: &str, inputs: &Inputs<'_>) -> bool {
     inputs.wanted.groups.get(group).is_some_and(|it| it.from != Start::First)
 }
 
-/// Whether an update lets a topic delete acknowledged messages sooner, although a subscriber from the first message is still missing.
+/// Whether an update lets a topic delete acknowledged messages sooner, although one of its subscribers is still missing.
 /// Until that subscription exists, a message counts as acknowledged without it.
 fn awaits_subscriber(step: &Step, inputs: &Inputs<'_>) -> bool {
     let Work::UpdateTopic { before, after } = &step.work else { return false };
@@ -135,7 +135,7 @@ fn awaits_subscriber(step: &Step, inputs: &Inputs<'_>) -> bool {
     after.settings.keeps_unacknowledged()
         && !step.losses.is_empty()
         && before.kind != TopicType::Lite
-        && missing.any(|(group, topic)| *topic == step.name && !starts_later(group, inputs))
+        && missing.any(|(_, topic)| *topic == step.name)
 }
 
 /// The wider rule that must exist before a step narrows it. `None` if the step does only one of the two, or if no other changed rule of

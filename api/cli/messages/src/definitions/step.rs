@@ -91,6 +91,12 @@ impl Work {
         }
     }
 
+    /// Whether an existing topic gets `keep`.
+    pub fn sets_keep(&self) -> bool {
+        matches!(self, Work::UpdateTopic { before, after }
+            if !before.settings.keeps_unacknowledged() && after.settings.keeps_unacknowledged())
+    }
+
     /// The settings of a topic that the request has: only those that change, because an older cluster refuses even the
     /// default of a newer setting.
     pub fn topic_change(&self) -> TopicSettings {
@@ -148,9 +154,7 @@ impl Step {
                 let queues = after.queues.filter(|_| before.queues != after.queues);
                 let request = admin::UpdateTopicRequest { name, r#type: kind, queues, settings };
                 let answer = ask!(broker.update_topic(request))?;
-                let sets_keep =
-                    !before.settings.keeps_unacknowledged() && after.settings.keeps_unacknowledged();
-                full_backlog::warn(broker, answer.topic.as_ref().filter(|_| sets_keep)).await;
+                full_backlog::warn(broker, answer.topic.as_ref().filter(|_| work.sets_keep())).await;
                 confirm_topic(after, answer)?;
             }
             Work::DeleteTopic => _ = ask!(broker.delete_topic(admin::DeleteTopicRequest { name }))?,
