@@ -1,6 +1,6 @@
 //! The order of the steps. A run can end after any call, so a user must keep the rights that both its old and its new definition
 //! grant, must never have a right that neither grants, and its old secret gets no new right. If a rule changes both its
-//! actions and its sources, the order errs towards denying: see [`joined`].
+//! actions and its sources, the order errs towards denying: see [`joined`]. So it does around a deletion: see [`guards_pruned`].
 //!
 //! The matching rule with the highest precedence decides a request. Rules grow in descending precedence, and then shrink in ascending
 //! precedence. So the deciding rule is always that of the old definition or that of the new one.
@@ -11,7 +11,7 @@ use machine::access::{Effect, Kind, Pattern, Rank, Resource, Rule};
 use proto::admin::TopicType;
 
 use super::model::User;
-use super::plan::{Inputs, Prunable};
+use super::plan::Inputs;
 use super::step::{Step, Work};
 use crate::group::From as Start;
 
@@ -51,13 +51,14 @@ enum Phase {
 
 /// Sorts the steps. If a rule both gains and loses something, an earlier step of its user widens it in advance.
 pub fn arrange(steps: &mut [Step], inputs: &Inputs<'_>) {
-    steps.sort_by_key(|step| phase(step, inputs));
+    let pruned: Vec<Resource> = steps.iter().filter_map(pruned_by).collect();
+    steps.sort_by_cached_key(|step| phase(step, inputs, &pruned));
     let mut widened: Vec<(String, Rule)> =
         steps.iter().filter_map(|step| Some((step.name.clone(), interim(step, steps, inputs)?))).collect();
     widened.sort_by_key(|(_, rule)| wider(rule));
     for (name, rule) in widened {
         let next = steps.iter_mut().find(|step| {
-            step.name == name && step.work.rule().is_some() && phase(step, inputs) >= wider(&rule)
+            step.name == name && step.work.rule().is_some() && phase(step, inputs, &pruned) >= wider(&rule)
         });
         next.expect("a later step narrows the rule").interim.push(Work::UpdateRule(rule));
     }
@@ -71,7 +72,7 @@ fn narrower(rule: &Rule) -> Phase {
     Phase::NarrowerRules((rule.resource.rank(), rule.effect))
 }
 
-fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
+fn phase(step: &Step, inputs: &Inputs<'_>, pruned: &[Resource]) -> Phase {
     let name = step.name.as_str();
     let administers = inputs.cluster.has.users.get(name).is_some_and(User::is_acting_admin);
     let will_administer = inputs.wanted.users.get(name).is_some_and(User::is_acting_admin);
@@ -83,7 +84,7 @@ fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
             Some(_) => narrower(new),
             None => Phase::ReplacedAllowances,
         },
-        Work::DeleteRule(rule) if guards_pruned(rule, inputs) => Phase::DenialsOfDeleted,
+        Work::DeleteRule(rule) if guards_pruned(rule, pruned) => Phase::DenialsOfDeleted,
         Work::DeleteRule(rule) => narrower(rule),
         Work::SetSecret(_) if inputs.caller == Some(name) => Phase::OwnSecret,
         Work::SetSecret(_) if will_administer => Phase::SecretsOfAdministrators,
@@ -104,23 +105,20 @@ fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
     }
 }
 
-/// Whether a rule is a denial for a topic or a consumer group that the run prunes. The denial must outlast the messages. No rule has a
-/// higher precedence, so the rules still shrink in ascending precedence.
-fn guards_pruned(rule: &Rule, Inputs { wanted, cluster, prune, .. }: &Inputs<'_>) -> bool {
-    let is_pruned = match &rule.resource {
-        Resource::Named(Kind::Topic, Pattern::Literal(name)) => {
-            prune.contains(&Prunable::Topics)
-                && cluster.has.topics.contains_key(name)
-                && !wanted.topics.contains_key(name)
-        }
-        Resource::Named(Kind::Group, Pattern::Literal(name)) => {
-            prune.contains(&Prunable::Groups)
-                && cluster.has.groups.contains_key(name)
-                && !wanted.groups.contains_key(name)
-        }
-        _ => false,
+/// Whether a rule is a denial that covers a topic or a consumer group that the run prunes. The denial must outlast the messages. A
+/// denial that stays longer grants nothing, but it also denies the exceptions to it that the run has already removed.
+fn guards_pruned(rule: &Rule, pruned: &[Resource]) -> bool {
+    rule.effect == Effect::Deny && pruned.iter().any(|subject| rule.resource.may_overlap(subject))
+}
+
+/// The topic or the consumer group that a step deletes.
+fn pruned_by(step: &Step) -> Option<Resource> {
+    let kind = match step.work {
+        Work::DeleteTopic => Kind::Topic,
+        Work::DeleteGroup => Kind::Group,
+        _ => return None,
     };
-    is_pruned && rule.effect == Effect::Deny
+    Some(Resource::Named(kind, Pattern::Literal(step.name.clone())))
 }
 
 fn starts_later(group: &str, inputs: &Inputs<'_>) -> bool {
@@ -174,7 +172,7 @@ mod tests {
     use super::*;
     use crate::definitions::cluster::Cluster;
     use crate::definitions::files::Joined;
-    use crate::definitions::plan::Plan;
+    use crate::definitions::plan::{Plan, Prunable};
     use crate::definitions::secrets::Secrets;
 
     fn titles(old: &str, new: &str) -> Vec<String> {
@@ -225,6 +223,27 @@ mod tests {
             );
             let denial = format!("rule of user u that denies {kind}:x");
             assert_eq!(titles(&old, "[users.u]"), [title, denial.as_str()]);
+        }
+    }
+
+    #[test]
+    fn a_denial_outlasts_every_pruned_subject_that_it_covers() {
+        for (kind, resource, outlasts) in [
+            ("topic", "topic:shop*", true),
+            ("topic", "topic:*", true),
+            ("topic", "namespace:shop", true),
+            ("topic", "*", true),
+            ("group", "namespace:s*", true),
+            ("topic", "topic:other*", false),
+            ("topic", "namespace:other", false),
+            ("topic", "group:*", false),
+        ] {
+            let old = format!(
+                "[{kind}s.'shop%x']\n[users.u]\nrules = [{{ resource = '{resource}', actions = ['get'], deny = true }}]"
+            );
+            let found = steps(&old, "[users.u]");
+            assert_eq!(found.len(), 2);
+            assert_eq!(matches!(found[1].work, Work::DeleteRule(_)), outlasts, "{kind} {resource}");
         }
     }
 
