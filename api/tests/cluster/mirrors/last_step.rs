@@ -88,25 +88,25 @@ fn send_to_groups(local: &Local) {
 }
 
 #[test]
-fn a_copy_gets_a_spread_of_the_last_step() {
-    let sites = Sites::start(&[
-        "topic create orders --type fifo --queues 1",
-        "topic update orders --queues 4",
-        "send orders --body early --message-group group-0",
-        "group create billing --from first",
-        "group subscribe billing orders",
-    ]);
+fn a_promotion_lists_a_spread_that_its_copy_lacks() {
+    let sites =
+        Sites::start(&["topic create orders --type fifo --queues 1", "topic update orders --queues 4"]);
     // The first inventory only admits the promotion.
     sites.mirror(|number, source| {
         if number == 2 {
             run(source, "topic spread orders --yes").code(0);
         }
     });
-    let promoted = json(&sites.target, "mirror promote dr --yes --wait 2m");
-    assert_eq!(copy(&promoted)["missing"], 0, "{promoted}");
+    let ended = run(&sites.target, "mirror promote dr --yes --wait 2m -o json");
     send_to_groups(&sites.source);
     send_to_groups(&sites.target);
-    assert_eq!(ends(&sites.target), ends(&sites.source), "the message groups continue in their queues");
+    // The mirror's regular look at its source can still bring the spread, and then the promotion begins again.
+    if ends(&sites.target) == ends(&sites.source) {
+        assert_eq!(listed(&ended.code(0).json()), [""; 0]);
+    } else {
+        assert_eq!(listed(&ended.code(1).json()), ["settings null"]);
+        assert_eq!(ends(&sites.target), Some([4, 0, 0, 0].map(Value::from).to_vec()));
+    }
 }
 
 #[test]

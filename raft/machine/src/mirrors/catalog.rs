@@ -9,7 +9,7 @@ use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
 use crate::catalog::{ConsumerGroup, Mapping, Topic};
-use crate::limits::{LEFT_BEHIND_MAX, MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
+use crate::limits::{MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::meta::topics::topic_not_found;
 use crate::mirrors::handover::{Followed, FollowedGroup, LeftBehind};
@@ -411,10 +411,11 @@ impl<T: TableStore> MetaMachine<T> {
             }
         }
         for item in left_behind {
-            if mirror.left_behind.len() < LEFT_BEHIND_MAX && !mirror.left_behind.contains(&item) {
+            if !mirror.left_behind.contains(&item) {
                 mirror.left_behind.push(item);
             }
         }
+        LeftBehind::cut(&mut mirror.left_behind);
         self.put_mirror(mirror);
         Ok(Outcome::Done)
     }

@@ -5,14 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machine::MirrorAction;
 use machine::catalog::Topic;
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, HandoverQuery, LeftBehind};
 use machine::limits::MIRROR_PATTERNS_MAX;
 use machine::mirrors::{NewMirror, Original, matches};
-use machine::names::TopicId;
-use machine::request::RequestError;
 
 use super::cursors::Queues;
 use super::inventory::{Comparison, Promotion};
@@ -22,18 +19,16 @@ use super::{in_time, sentence, settings};
 type Repeats = BTreeMap<(String, String), u64>;
 
 impl Promotion<'_> {
-    /// Returns the differences that stay. Removes the copies that get queues or a spread: the next attempt compares them again.
-    pub async fn look_last(&mut self, inventory: &Comparison) -> Vec<LeftBehind> {
+    /// Returns the differences between the sealed copies and the source that `inventory` does not show.
+    pub async fn look_last(&self, inventory: &Comparison) -> Vec<LeftBehind> {
         if self.copies.iter().all(|copy| !inventory.queues.contains_key(&copy.id)) {
             // An item already says that the source has not answered.
             return Vec::new();
         }
-        let repeats = self.repeats(inventory).await;
-        let found = match repeats {
-            Ok(repeats) => self.follow_layouts().await.map(|outgrown| [outgrown, repeats].concat()),
-            Err(why) => Err(why),
-        };
-        found.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)])
+        let mut found = self.outgrown().await.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)]);
+        let uncounted = |why| vec![LeftBehind::new("", "", Cause::UncountedRepeats(why))];
+        found.extend(self.repeats(inventory).await.unwrap_or_else(uncounted));
+        found
     }
 
     /// A warning for each consumer group and copy with messages that are finished only at the source.
@@ -90,23 +85,18 @@ impl Promotion<'_> {
         Ok(())
     }
 
-    /// Gives the copies the queues and the spreads that they lack, and removes them. Returns an item for each one that cannot follow.
-    async fn follow_layouts(&mut self) -> Result<Vec<LeftBehind>, String> {
+    /// An item for each copy that lacks queues or a spread. It keeps its layout: a copy has no fences, so a spread here could reorder
+    /// message groups that are still in order.
+    async fn outgrown(&self) -> Result<Vec<LeftBehind>, String> {
         let originals = in_time(self.deadline(), self.originals()).await?;
-        let mut found = Vec::new();
-        let mut changed = BTreeSet::<TopicId>::new();
-        for copy in &self.copies {
-            let Some(original) = originals.get(&copy.name).filter(|it| self.is_outgrown(copy, it)) else {
-                continue;
-            };
-            if self.widen(original).await {
-                changed.insert(copy.id);
-            } else {
-                found.push(LeftBehind::new(&copy.name, "", Cause::Outgrown));
-            }
-        }
-        self.copies.retain(|copy| !changed.contains(&copy.id));
-        Ok(found)
+        let is_outgrown = |copy: &Topic, original: &Original| {
+            self.mirror.copies[&copy.name].original == original.id && !settings::has_queues_of(copy, original)
+        };
+        let outgrown = self
+            .copies
+            .iter()
+            .filter(|copy| originals.get(&copy.name).is_some_and(|it| is_outgrown(copy, it)));
+        Ok(outgrown.map(|copy| LeftBehind::new(&copy.name, "", Cause::Outgrown)).collect())
     }
 
     /// The topics of the source by name. They include the originals that an update of the mirror has deselected.
@@ -123,20 +113,5 @@ impl Promotion<'_> {
             originals.extend(facts.topics.into_iter().map(|it| (it.name.clone(), it)));
         }
         Ok(originals)
-    }
-
-    fn is_outgrown(&self, copy: &Topic, original: &Original) -> bool {
-        self.mirror.copies[&copy.name].original == original.id && !settings::has_queues_of(copy, original)
-    }
-
-    /// Whether the copy of this topic may have got its layout. After an unknown outcome, the next attempt sees the result.
-    async fn widen(&self, original: &Original) -> bool {
-        let Promotion { duties, catalog, mirror, .. } = *self;
-        if mirror.paused || !original.has_outgrown(&mirror.copies[&original.name], catalog) {
-            return false;
-        }
-        let copy = MirrorAction::Copy { mirror: mirror.link.name.clone(), original: original.clone() };
-        let outcome = duties.requests.change_mirror(copy, self.deadline()).await;
-        !matches!(outcome, Err(RequestError::Rejected(_)))
     }
 }

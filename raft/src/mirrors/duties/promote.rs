@@ -19,7 +19,6 @@ use machine::catalog::{Catalog, Topic};
 use machine::command::encode_seal_mirrored;
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, LeftBehind};
-use machine::limits::LEFT_BEHIND_MAX;
 use machine::mirrors::{Compared, CopyState, Mirror, QueueHistory, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
@@ -341,8 +340,10 @@ impl Attempt<'_> {
             SealedCopy { topic: copy.id, missing, answered, queues, ordered_queues }
         };
         let copies = promotion.copies.iter().map(sealed).collect();
-        let is_kept = promotion.catalog.feature_level >= FeatureLevel::HANDOVER;
-        left_behind.truncate(if is_kept { LEFT_BEHIND_MAX } else { 0 });
+        LeftBehind::cut(&mut left_behind);
+        if promotion.catalog.feature_level < FeatureLevel::HANDOVER {
+            left_behind.clear();
+        }
         let compared = Compared::of(&after.left_behind)
             .filter(|_| promotion.catalog.feature_level >= FeatureLevel::COMPARED_BROKERS);
         let promoted = MirrorAction::Promoted { name: name.clone(), copies, left_behind, compared };

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::RETRIES_PREFIX;
-use crate::limits::COMPARED_BROKERS_MAX;
+use crate::limits::{COMPARED_BROKERS_MAX, LEFT_BEHIND_MAX};
 use crate::mirrors::Compared;
 
 const MESSAGES: &str = "messages";
@@ -73,10 +73,12 @@ pub enum Cause {
     FinishedGroup,
     /// A FIFO consumer group has messages from before a spread. A copy has no fences, so later messages could overtake them.
     BehindSpread,
-    /// A copy lacks queues or a spread of its original, and cannot get them.
+    /// A copy lacks queues or a spread of its original.
     Outgrown,
     /// At most this many messages that a consumer group has finished at the source, and gets again from the sealed copy.
     Repeats(u64),
+    /// Such messages could not be counted.
+    UncountedRepeats(String),
     /// The source has reported only the beginning of a consumer group's progress.
     Unacked,
     /// Messages that a reset at the source has brought back for a consumer group, which has its own progress in the copy.
@@ -223,7 +225,8 @@ impl LeftBehind {
                 None,
                 format!(
                     "{reader} has messages of {of} from before its last spread, and later messages could overtake them in the \
-                     copy: let its consumers finish them at the source, or delete its subscription there"
+                     copy: let its consumers finish them at the source, or delete its subscription there. After the \
+                     promotion, let them finish here before you start the producers"
                 ),
             ),
             Cause::Outgrown => (
@@ -242,6 +245,9 @@ impl LeftBehind {
                      its consumers there"
                 ),
             ),
+            Cause::UncountedRepeats(why) => {
+                (REPEATS, None, format!("consumer groups may get their last finished messages again: {why}"))
+            }
             Cause::Unacked => (
                 "group",
                 None,
@@ -304,6 +310,15 @@ impl LeftBehind {
     pub fn is_warning(&self) -> bool {
         [FINISHED_GROUP, REPEATS, OLD_RETRIES, PROMOTED_NAME].contains(&self.kind.as_str())
             || self.is_for_dry_run()
+    }
+
+    /// Cuts a list to [`LEFT_BEHIND_MAX`] items. Warnings of repeats are dropped first, because they must not hide a loss. They exist only from
+    /// [`crate::features::FeatureLevel::COUNTED_REPEATS`] on, so older replicas keep the same items.
+    pub fn cut(items: &mut Vec<LeftBehind>) {
+        let others = items.iter().filter(|item| item.kind != REPEATS).count();
+        let mut places = 0..LEFT_BEHIND_MAX.saturating_sub(others);
+        items.retain(|item| item.kind != REPEATS || places.next().is_some());
+        items.truncate(LEFT_BEHIND_MAX);
     }
 
     /// Whether only a dry run lists it. Scripts expect an empty list after a promotion that left nothing behind.

@@ -217,3 +217,20 @@ fn a_business_key_has_the_same_queue_in_a_copy_with_other_broker_groups() {
         assert!(queues.iter().all(|it| *it == queues[0]), "{keyed_queues}: {queues:?}");
     }
 }
+
+#[test]
+fn warnings_of_repeats_make_room_for_a_loss() {
+    use machine::handover::{Cause, LeftBehind};
+    use machine::limits::LEFT_BEHIND_MAX;
+
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    let repeats = |number| LeftBehind::new("orders", &format!("group-{number}"), Cause::Repeats(1));
+    let loss = LeftBehind::new("invoices", "", Cause::Messages(7));
+    for left_behind in [(0..LEFT_BEHIND_MAX).map(repeats).collect(), vec![loss.clone()]] {
+        let (name, copies) = ("dr".into(), Vec::new());
+        meta.act(MetaAction::Mirror(MirrorAction::Promoted { name, copies, left_behind, compared: None }));
+    }
+    let expected: Vec<_> = (0..LEFT_BEHIND_MAX - 1).map(repeats).chain([loss]).collect();
+    assert_eq!(meta.machine.catalog().mirrors["dr"].left_behind, expected);
+}
