@@ -335,7 +335,7 @@ fn an_import_keeps_the_flag_and_the_compression_of_rocketmq_4() {
         "ledgermq topic create old --type mixed --queues 1; ledgermq group create once --max-attempts 1",
     );
     // The broker cannot convert these bodies, so it stores them as it does those with too large a content.
-    send_with_flags(&node, "old", "a", &[], ("-7", "257"));
+    send_with_flags(&node, "old", "\u{4}\"M\u{18}", &[], ("-7", "257"));
     send_with_flags(&node, "old", "b", &[("__SHARDINGKEY", "k")], ("0", "513"));
     send_with_flags(&node, "old", "c", &[("DELAY", "18")], ("9", "0"));
     send_with_flags(&node, "old", "d", &[], ("0", "0"));
@@ -348,12 +348,14 @@ fn an_import_keeps_the_flag_and_the_compression_of_rocketmq_4() {
         found.sort();
         found
     };
-    let [a, b, c, d] =
-        [r#"["a",-7,"lz4",{}]"#, r#"["b",null,"zstd",{}]"#, r#"["c",9,null,{}]"#, r#"["d",null,null,{}]"#];
+    let a = r#"["\u0004\"M\u0018",-7,"lz4",{}]"#;
+    let [b, c, d] = [r#"["b",null,"zstd",{}]"#, r#"["c",9,null,{}]"#, r#"["d",null,null,{}]"#];
+    // Only the first body begins like a frame. The second is what an edit of a row leaves, and must not get the mark again.
+    let plain_b = r#"["b",null,null,{}]"#;
     assert_eq!(flags("ledgermq topic export old | tee rows"), [a, b, c, d]);
     node.run("ledgermq topic import imported --from-file rows; ledgermq send sent --from-file rows");
     for topic in ["imported", "sent"] {
-        assert_eq!(flags(&format!("ledgermq topic export {topic}")), [a, b, c, d], "{topic}");
+        assert_eq!(flags(&format!("ledgermq topic export {topic}")), [a, plain_b, c, d], "{topic}");
     }
     let looked = node.run("ledgermq receive old --pull --max 3 --wait 60s -o json");
     assert!(!looked.contains("MQ2_FLAG"), "{looked}");
@@ -363,7 +365,7 @@ fn an_import_keeps_the_flag_and_the_compression_of_rocketmq_4() {
     assert_eq!(flags("ledgermq topic export %DLQ%once"), [a, b, d]);
     assert_eq!(flags("ledgermq dlq export once | tee letters"), [a, b, d]);
     node.run("ledgermq send repaired --from-file letters");
-    assert_eq!(flags("ledgermq topic export repaired"), [a, b, d]);
+    assert_eq!(flags("ledgermq topic export repaired"), [a, plain_b, d]);
     node.run("sed s/lz4/rar/ rows > wrong");
     node.fails(1, "cat wrong | ledgermq topic import other --from-file -", &["lz4 or zstd"]);
 }

@@ -43,6 +43,14 @@ impl Compression {
         }
     }
 
+    /// The first bytes of each of its frames.
+    pub const fn magic(self) -> [u8; 4] {
+        match self {
+            Compression::Lz4 => [0x04, 0x22, 0x4d, 0x18],
+            Compression::Zstd => [0x28, 0xb5, 0x2f, 0xfd],
+        }
+    }
+
     fn bits(self) -> i32 {
         match self {
             Compression::Lz4 => COMPRESSED | LZ4,
@@ -72,6 +80,14 @@ impl Flags {
     pub fn among(properties: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Option<Flags> {
         let (_, value) = properties.into_iter().find(|(name, _)| name.as_ref() == PROPERTY)?;
         Flags::parse(value.as_ref())
+    }
+
+    /// Drops a compression that the body does not have, as after an edit of an exported row. A client of RocketMQ 4 that cannot
+    /// decompress a body skips the later messages of that pull, too. `None` if nothing remains.
+    pub fn for_body(self, body: &[u8]) -> Option<Flags> {
+        let flags =
+            Flags { compression: self.compression.filter(|it| body.starts_with(&it.magic())), ..self };
+        (flags != Flags::default()).then_some(flags)
     }
 
     /// The flags in the two fields of a message of the admin API.
@@ -115,5 +131,14 @@ mod tests {
         for value in ["", "7", "0 0", "0 256", "0 768", "0 8", "7 0\u{2}TAGS\u{1}x", "10.0.0.1:8081"] {
             assert_eq!(kept(value), None, "{value:?}");
         }
+    }
+
+    #[test]
+    fn a_compression_needs_a_body_that_begins_with_its_frame() {
+        let kept = |value, body| Flags::parse(value)?.for_body(body).map(|flags| flags.to_string());
+        let zstd: &[u8] = b"\x28\xb5\x2f\xfd...";
+        assert_eq!(kept("7 513", zstd).as_deref(), Some("7 513"));
+        assert_eq!(kept("7 257", zstd).as_deref(), Some("7 0"));
+        assert_eq!(kept("0 513", b"redacted"), None);
     }
 }

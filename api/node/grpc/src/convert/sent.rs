@@ -76,7 +76,7 @@ pub fn exported_message(mut message: Message) -> Result<NewMessage, Fault> {
     let spent_key = system.and_then(|it| it.receipt_handle.clone());
     let has_spent_timer_key = spent_key.is_some();
     let queue = system.and_then(ordered_queue);
-    let flags = system.and_then(|it| Flags::parse(&it.store_host));
+    let flags = system.and_then(|it| Flags::parse(&it.store_host)?.for_body(&message.body));
     message.user_properties.extend(spent_key.map(|key| (TIMER_KEY.to_owned(), key)));
     let mut new = new_message(message)?;
     new.record.in_queue_order = queue.is_some();

@@ -12,7 +12,7 @@
 
 use lz4_flex::block::decompress_into_with_dict;
 
-const MAGIC: u32 = 0x184d_2204;
+const MAGIC: u32 = u32::from_le_bytes(wire::flags::Compression::Lz4.magic());
 
 /// Bits of the flags.
 const HAS_DICTIONARY: u8 = 1;
