@@ -274,7 +274,9 @@ def pull_retries(world: World, group: str, then: str = "ack") -> None:
         if world.broker.has_topic(topic):
             deliveries, end = pull_queue(world, reader, topic, 0, None)
             for delivery in deliveries:
-                copy = next((copy for copy in awaited + reader.retries if copy.entry.message.body == delivery.body), None)
+                # Retries of one message look alike. An optional one may not exist, so it must not take the delivery of a required one.
+                alike = (copy for copy in awaited + reader.retries if copy.entry.message.body == delivery.body)
+                copy = min(alike, key=lambda copy: copy.is_optional, default=None)
                 if not copy:
                     raise Violation("phantom", f"{group} gets a retry of {delivery.body}, for which it has not asked")
                 (awaited if copy in awaited else reader.retries).remove(copy)
