@@ -1,5 +1,5 @@
-# Alerts for Prometheus. docs/metrics.md explains the series, docs/alerts.md what to do. `make check-observability` checks that
-# each alert fires in its fault, and none on a healthy cluster.
+# Alerts for Prometheus. docs/reference/metrics.md explains the series, docs/alerts.md what to do. `make check-observability`
+# checks that each alert fires in its fault, and none on a healthy cluster.
 #
 # A node that is cut off cannot know that another leader does its overdue work. So the alerts about such work leave out a node
 # without a leader, if another node has one.

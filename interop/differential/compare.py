@@ -2,8 +2,8 @@
 
     python3 compare.py [--binary PATH] [--seed N] [--only TEXT] [--all] [--keep]
 
-Each difference must be in the table of docs/moving.md, and each row of that table must still differ. Both servers run in a network
-namespace, because some ports of RocketMQ listen on all addresses.
+Each difference must be in the table of docs/reference/rocketmq4.md, and each row of that table must still differ. Both servers run
+in a network namespace, because some ports of RocketMQ listen on all addresses.
 
 Exit codes: 0: only the intended differences. 1: another difference, or a row without one. 2: the run could not start or finish.
 """
@@ -70,13 +70,13 @@ def check(options: argparse.Namespace, pair: tuple[Server, Server]) -> bool:
     with ThreadPoolExecutor(PARALLEL_CASES) as pool:
         results = list(pool.map(lambda name: run_case(name, options.seed, pair), names))
     found = [difference for _, differences in results for difference in differences]
-    rows = intended.rows((servers.ROOT / "docs/moving.md").read_text(encoding="utf-8"))
+    rows = intended.rows((servers.ROOT / intended.PAGE).read_text(encoding="utf-8"))
     unexpected, stale = intended.judge(found, rows)
     problems = intended.mismatches(rows) + [f"the row `{row}` no longer differs" for row in stale if not options.only]
     for line in (*describe(found if options.all else unexpected), "", *problems):
         print(line)
     print(f"seed {options.seed}: {len(names)} cases with {sum(steps for steps, _ in results)} steps; "
-          f"{len(found) - len(unexpected)} differences are in the {len(rows)} rows of docs/moving.md, {len(unexpected)} are not")
+          f"{len(found) - len(unexpected)} differences are in the {len(rows)} rows of {intended.PAGE}, {len(unexpected)} are not")
     return bool(names) and not unexpected and not problems
 
 

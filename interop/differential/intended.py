@@ -1,4 +1,4 @@
-"""Ties each row of the table in docs/moving.md to the differences that it allows."""
+"""Ties each row of the table in docs/reference/rocketmq4.md to the differences that it allows."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from differences import Difference
 
+PAGE = "docs/reference/rocketmq4.md"
 HEADING = "\n## Different answers\n"
 ROW = re.compile(r"^\| `([a-z0-9-]+)` \|", re.MULTILINE)
 ANY = object()
@@ -122,8 +123,8 @@ def rows(page: str) -> list[str]:
 
 def mismatches(names: Sequence[str], rules: Rules = ALLOWED) -> list[str]:
     """Sentences about names that are only in the table, or only in the test."""
-    return ([f"the row `{name}` of docs/moving.md has no case" for name in names if name not in rules]
-            + [f"docs/moving.md has no row `{name}`" for name in rules if name not in names])
+    return ([f"the row `{name}` of {PAGE} has no case" for name in names if name not in rules]
+            + [f"{PAGE} has no row `{name}`" for name in rules if name not in names])
 
 
 def judge(found: Iterable[Difference], names: Sequence[str], rules: Rules = ALLOWED) -> tuple[list[Difference], list[str]]:

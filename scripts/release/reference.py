@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the pages of docs/reference: commands and configuration keys as a binary describes them, and errors as the sources
+"""Writes three pages of docs/reference: commands and configuration keys as a binary describes them, and errors as the sources
 declare them."""
 
 import argparse

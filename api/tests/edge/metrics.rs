@@ -379,9 +379,9 @@ async fn who_asks_for_open_metrics_gets_it() {
     assert!(page.contains("# TYPE ledgermq_commands_total counter\nledgermq_commands_total{"), "{page}");
 }
 
-/// The rows about metrics in docs/metrics.md.
+/// The rows about metrics in docs/reference/metrics.md.
 fn rows() -> Vec<String> {
-    let text = std::fs::read_to_string("../docs/metrics.md").expect("docs/metrics.md");
+    let text = std::fs::read_to_string("../docs/reference/metrics.md").expect("docs/reference/metrics.md");
     text.lines().filter_map(|line| line.strip_prefix("| `")).map(str::to_owned).collect()
 }
 
@@ -391,7 +391,7 @@ fn renamed(row: &str) -> Option<(String, String)> {
     (!name.contains('|')).then(|| (old.to_owned(), name.to_owned()))
 }
 
-/// The types and labels in the tables of docs/metrics.md, by metric name.
+/// The types and labels in the tables of docs/reference/metrics.md, by metric name.
 fn documented() -> BTreeMap<String, (String, BTreeSet<String>)> {
     let mut all = BTreeMap::new();
     for row in rows().iter().filter(|row| renamed(row).is_none()) {

@@ -1,4 +1,4 @@
-//! Metrics for Prometheus on `/metrics`. `docs/metrics.md` lists them all, and a test compares the two.
+//! Metrics for Prometheus on `/metrics`. `docs/reference/metrics.md` lists them all, which a test checks.
 //!
 //! Counters are updated with relaxed atomics where the events happen (`raft::measure`). A request collects all values once
 //! ([`scrape`]), and each other file writes the metrics of one subject. Names are RocketMQ's where it has the same metric. The
