@@ -3,6 +3,7 @@
 use serde_json::json;
 use testkit::{BROKER, until};
 
+use super::exports::send_as_rocketmq_4;
 use super::shell::Node;
 use crate::edge::rocketmq4::client::{Older, code};
 
@@ -277,6 +278,21 @@ fn a_reset_delivers_a_retried_message_or_makes_it_a_dead_letter_again() {
     node.run("ledgermq dlq retry mail --all; ledgermq group reset-offset mail jobs --from first --yes");
     assert_eq!(open(), 0, "a reset to the first message skips nothing");
     assert_eq!(node.run("ledgermq receive jobs -g mail --wait 60s -o raw").trim(), "job");
+}
+
+#[test]
+fn the_preview_of_a_reset_counts_finished_retries_beside_those_that_are_not_due() {
+    let node = Node::start();
+    node.run("ledgermq group create g");
+    (0..3).for_each(|_| send_as_rocketmq_4(&node, "%RETRY%g", "due", &[("RETRY_TOPIC", "t")]));
+    node.run("ledgermq receive %RETRY%g -g g --max 3 --wait 60s");
+    (0..2).for_each(|_| {
+        send_as_rocketmq_4(&node, "%RETRY%g", "later", &[("RETRY_TOPIC", "t"), ("DELAY", "18")])
+    });
+    let preview = node.json("ledgermq group reset-offset g %RETRY%g --from first --dry-run");
+    let again =
+        preview["effects"].as_array().unwrap().iter().map(|it| it["delivered_again"].as_u64().unwrap());
+    assert_eq!(again.sum::<u64>(), 3, "{preview}");
 }
 
 #[test]

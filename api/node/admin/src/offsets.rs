@@ -3,7 +3,7 @@
 use broker::ended::Counter;
 use broker::operations::offsets::{offset_of, within};
 use broker::{Administrator, Fault};
-use machine::catalog::{ConsumerGroup, StartFrom, Topic};
+use machine::catalog::{ConsumerGroup, RETRIES_PREFIX, StartFrom, Topic};
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
 use machine::request::Rejection;
@@ -109,6 +109,11 @@ async fn preview(
     }
     let catalog = broker.node.catalog();
     let counter = Counter { broker, catalog: &catalog, deadline };
+    // The lag in a topic of retries includes those that are not due. They have no offset yet, so a reset has no effect on them.
+    let cursors = match topic.name.starts_with(RETRIES_PREFIX) {
+        true => broker.node.offsets().cursors(topic, Some(group.id), deadline).await?,
+        false => Vec::new(),
+    };
     let mut effects = Vec::new();
     for (number, place) in (0u32..).zip(&mut places) {
         if only.is_some_and(|only| only != number) {
@@ -117,7 +122,7 @@ async fn preview(
         let to = offset_of(broker, (topic, number), place.state, target, deadline).await?;
         let skipped =
             counter.skipped_by_reset(Some(group.id), (topic, number), place.state, (target, to)).await?;
-        effects.push(reset_effect(number, place, to, skipped));
+        effects.push(reset_effect(number, cursors.get(number as usize).unwrap_or(place), to, skipped));
         place.state = place.state.moved_to(to);
     }
     Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect(), warning: None, effects })
