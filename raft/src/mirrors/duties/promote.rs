@@ -19,6 +19,7 @@ use machine::catalog::{Catalog, Topic};
 use machine::command::encode_seal_mirrored;
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, LeftBehind};
+use machine::limits::LEFT_BEHIND_MAX;
 use machine::mirrors::{Compared, CopyState, Mirror, QueueHistory, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
@@ -340,7 +341,7 @@ impl Attempt<'_> {
             SealedCopy { topic: copy.id, missing, answered, queues, ordered_queues }
         };
         let copies = promotion.copies.iter().map(sealed).collect();
-        LeftBehind::cut(&mut left_behind);
+        cut_warnings_first(&mut left_behind);
         if promotion.catalog.feature_level < FeatureLevel::HANDOVER {
             left_behind.clear();
         }
@@ -351,6 +352,15 @@ impl Attempt<'_> {
             tracing::warn!(mirror = name, %error, "sealed copies are not promoted yet");
         }
     }
+}
+
+/// Cuts the list of one promotion, so that no warning takes the place of a loss. [`LeftBehind::cut`] cannot do that itself: replicas
+/// of all versions apply it, and must keep the same items.
+fn cut_warnings_first(items: &mut Vec<LeftBehind>) {
+    if items.len() > LEFT_BEHIND_MAX {
+        items.sort_by_key(LeftBehind::is_warning);
+    }
+    LeftBehind::cut(items);
 }
 
 /// Whether the mirror has done its part for the queues of a copy. Queues with delayed messages can grow without a pause. Then it
@@ -471,6 +481,15 @@ mod tests {
         assert!(changed_timers(&restarted, &second).is_empty());
         keep_first_timers(&mut second, &restarted);
         assert_eq!(changed_timers(&second, &at(350, 400)).len(), 1, "a change between two attempts");
+    }
+
+    #[test]
+    fn a_full_list_keeps_a_loss_that_follows_its_warnings() {
+        let loss = LeftBehind::new("orders", "", Cause::Messages(5));
+        let mut items = vec![LeftBehind::new("orders", "billing", Cause::FinishedGroup); LEFT_BEHIND_MAX];
+        items.push(loss.clone());
+        cut_warnings_first(&mut items);
+        assert_eq!((items.len(), &items[0]), (LEFT_BEHIND_MAX, &loss));
     }
 
     #[test]
