@@ -10,6 +10,14 @@ pub const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// The first byte of zlib.
 pub const ZLIB: u8 = 0x78;
 
+/// Whether a body begins like gzip, or like zlib with any size of its window.
+pub fn has_header(body: &[u8]) -> bool {
+    let Some(&[first, second]) = body.first_chunk() else { return false };
+    // The first byte of zlib names deflate and a window of up to 32 KiB. Both bytes together are a multiple of 31.
+    let is_zlib = first & 0x8f == 8 && u16::from_be_bytes([first, second]).is_multiple_of(31);
+    [first, second] == GZIP || is_zlib
+}
+
 /// The whole content of a body. `None` if it has more than `most` bytes, or as for [`start`].
 pub fn whole(body: &[u8], most: usize) -> Option<Vec<u8>> {
     start(body, most).and_then(|(plain, is_whole)| is_whole.then_some(plain))

@@ -85,7 +85,12 @@ const RESERVED: [&str; 49] = [
 
 /// Whether a user may not set this property.
 pub fn is_reserved(name: &str) -> bool {
-    RESERVED.binary_search(&name).is_ok()
+    reserved(name).is_some()
+}
+
+/// The name, if it [is reserved](is_reserved).
+pub fn reserved(name: &str) -> Option<&'static str> {
+    RESERVED.binary_search(&name).ok().map(|place| RESERVED[place])
 }
 
 #[cfg(test)]

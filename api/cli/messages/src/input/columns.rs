@@ -1,12 +1,13 @@
 //! Makes a message from the columns of a CSV row, or from the fields of a JSON object.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use clap::Args;
 use serde_json::value::RawValue;
 use wire::flags::Compression;
 use wire::hex::unhex;
+use wire::packed::has_header;
 use wire::properties::{DELETE_KEY, is_reserved};
 use wire::values::parse_duration;
 
@@ -90,8 +91,9 @@ impl ColumnArgs {
     ) -> Result<(Record, Option<Doubled>), Problem> {
         let is_whole = whole.is_some();
         let origin = if is_whole { Origin::Written } else { origin_of(cells) };
-        let mut draft =
-            Draft { body: whole, record: Record { origin, ..Record::default() }, ..Draft::default() };
+        let left_out = if is_whole { &[] } else { left_out(cells) };
+        let record = Record { origin, ..Record::default() };
+        let mut draft = Draft { body: whole, record, is_printed: !left_out.is_empty(), ..Draft::default() };
         let mut used = Vec::new();
         for (wanted, field) in self.named() {
             let (name, cell) = find(cells, wanted)?;
@@ -101,7 +103,6 @@ impl ColumnArgs {
         if is_whole {
             return draft.finish();
         }
-        let left_out = left_out(cells);
         for &(name, cell) in cells.iter().filter(|(name, _)| !used.contains(name) && !left_out.contains(name))
         {
             let field = plain(name);
@@ -157,6 +158,10 @@ struct Draft {
     record: Record,
     /// The [`single`] fields that have a value.
     filled: Vec<&'static str>,
+    /// Whether a command has printed the row.
+    is_printed: bool,
+    /// The properties that a broker has stored. Only these may have reserved names: [`super::instructions`] removes them.
+    stored: BTreeSet<String>,
     doubled: Option<Doubled>,
 }
 
@@ -233,6 +238,7 @@ impl Draft {
                 for (property, value) in all {
                     if let Some(value) = Cell::Json(value).text()? {
                         self.add_property(&property, value, name);
+                        self.stored.extend(self.is_printed.then(|| property.to_string()));
                     }
                 }
                 for (property, value) in added {
@@ -271,13 +277,16 @@ impl Draft {
 
     /// Checks for the mistakes that tables have most often, so that they are found before anything is sent.
     fn finish(self) -> Result<(Record, Option<Doubled>), Problem> {
-        let Draft { body, mut record, doubled, .. } = self;
+        let Draft { body, mut record, doubled, stored, .. } = self;
         // An empty cell must not delete a key by accident.
         let deletes = record.properties.get(DELETE_KEY).is_some_and(|value| value == "true");
         let body = body.or(deletes.then(Vec::new));
         record.body = body.ok_or_else(|| Problem::new("has no body", "give it one, or use --whole-row"))?;
         check_body(record.body.len())?;
-        if let Some(name) = record.properties.keys().find(|name| is_reserved(name)) {
+        // An edit of a row can leave the mark of its old body. A client of RocketMQ 4 that cannot decompress a body skips the later
+        // messages of that pull, too.
+        record.is_compressed &= has_header(&record.body);
+        if let Some(name) = record.properties.keys().find(|it| is_reserved(it) && !stored.contains(*it)) {
             return Err(Problem::new(
                 format!("has the property {name}, whose name is reserved"),
                 "rename it",

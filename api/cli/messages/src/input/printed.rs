@@ -23,6 +23,7 @@ const DESCRIBING: &[&str] = &[
     "handled_unix_ms",
     "in_transaction",
     "is_copy",
+    "is_open",
     "offset",
     "original_topic",
     "queue",

@@ -223,6 +223,39 @@ fn a_row_with_a_topic_and_an_offset_keeps_its_columns() {
 }
 
 #[test]
+fn the_mark_gzip_needs_a_body_that_begins_like_gzip_or_zlib() {
+    for (body, is_compressed) in [
+        (r#""body_hex": "1f8b08""#, true),
+        (r#""body_hex": "789c03""#, true),
+        (r#""body_hex": "48890300""#, true),
+        (r#""body": "redacted""#, false),
+        (r#""body": "xylophone""#, false),
+        (r#""body": "x""#, false),
+    ] {
+        for columns in ["", r#""topic": "t", "offset": 7, "#] {
+            let row = format!(r#"{{{columns}{body}, "gzip": true}}"#);
+            assert_eq!(records(Jsonl, &row)[0].is_compressed, is_compressed, "{row}");
+        }
+    }
+}
+
+#[test]
+fn a_reserved_property_is_refused_unless_a_broker_has_stored_it() {
+    let printed = r#""topic": "t", "offset": 7, "keys": [], "body": 1"#;
+    let stored = format!(r#"{{{printed}, "properties": {{"WAIT": "true", "MQ2_FLAG": "7 0", "a": 1}}}}"#);
+    let mut record = records(Jsonl, &stored).remove(0);
+    let removed = instructions::remove_spent(&mut record, Purpose::Send, 2);
+    assert_eq!(removed.iter().map(|(name, _)| *name).collect::<Vec<_>>(), ["WAIT"]);
+    assert_eq!((record.properties.into_keys().collect(), record.flags.flag), (vec!["a".to_owned()], 7));
+
+    let added = format!(r#"{{{printed}, "properties": {{}}, "TTL": 1}}"#);
+    for row in [added.as_str(), r#"{"body": 1, "properties": {"TTL": 1}}"#] {
+        let problem = read_with(&InputArgs::default(), Jsonl, row.as_bytes()).err().unwrap();
+        assert!(problem.contains("TTL, whose name is reserved"), "{row}: {problem}");
+    }
+}
+
+#[test]
 fn a_timer_key_is_spent_only_if_its_message_was_due() {
     for (columns, is_spent) in [
         (r#""delay": "2h""#, false),
