@@ -11,11 +11,11 @@ use wire::properties::{ACKNOWLEDGE, LIGHT_QUEUES, TIMER_KEY};
 use super::shell::{Node, sorted};
 
 /// Sends a message to queue 0 with the protocol of RocketMQ 4.
-fn send_as_rocketmq_4(node: &Node, topic: &str, body: &str, properties: &[(&str, &str)]) {
+pub(super) fn send_as_rocketmq_4(node: &Node, topic: &str, body: &str, properties: &[(&str, &str)]) {
     send_with_flags(node, topic, body, properties, ("0", "0"));
 }
 
-fn send_with_flags(
+pub(super) fn send_with_flags(
     node: &Node,
     topic: &str,
     body: &str,

@@ -31,6 +31,7 @@ mod recovered;
 mod reference;
 mod released;
 mod remarks;
+mod salvaged;
 mod shell;
 mod size_limit;
 mod stored_again;

@@ -60,7 +60,7 @@ impl GiveUpArgs {
             let list = if self.confirm.yes { format!("{list}\n") } else { String::new() };
             format!(
                 "{list}{group} was given up. Its queues are in {successor} now, empty, and start at offset 0. No node deletes a \
-                 replica of {group}: `ledgermq log salvage DIR` reads its messages"
+                 replica of {group}: `ledgermq log salvage DIR --group {group}` reads its messages"
             )
         });
         // This call is only for a warning. The command has succeeded, so a failure here must not change its exit code.
@@ -175,8 +175,8 @@ fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView, level
     if !work_queues.is_empty() && level < FeatureLevel::LASTING_KEEPING {
         lines.push(format!(
             "The subscriptions in {group} to these work queues: {}. New jobs are not kept for a consumer group without a \
-             subscription. Stop their workers first. Afterwards, before any worker starts, run for each subscriber: ledgermq \
-             group subscribe GROUP TOPIC --from first",
+             subscription. Stop their workers first. Afterwards, before any worker starts, remove the lost nodes, raise the \
+             feature level, and run for each subscriber: ledgermq group subscribe GROUP TOPIC --from first",
             work_queues.join(", ")
         ));
     }

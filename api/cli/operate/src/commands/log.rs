@@ -74,12 +74,12 @@ The file has a JSON object for each message, queue by queue, in the order of the
   delayed         to be delivered at due_unix_ms
   replaced        delayed, and then replaced after a damaged entry
   in_transaction  sent in a transaction that is open, or whose commit may be in a damaged entry
-  dead_letter     among the dead letters; original_topic is its first topic
+  dead_letter     among the dead letters; original_topic is its first topic. is_open is false if it was handled
   unknown         the tables are damaged too: the file has the whole log
 Messages that were trimmed and acknowledged, rolled back or recalled are not copied. After a damaged entry, the file \
 also gets replaced and rolled-back messages, before the queues.
 
---endpoint creates the topics with their settings except --retention-bytes, and sends the queued, trimmed and delayed messages in order, with their \
+--endpoint creates the work queues and the topics of its messages, with their settings except --retention-bytes, and sends the queued, trimmed and delayed messages in order, with their \
 message ids. Messages with the state dead_letter, in_transaction or replaced are not sent: use --to as well. Consumer groups start again and \
 get every message; with --unacked, only those that one of them has not acknowledged are copied. Before any consumer \
 starts, subscribe each consumer group at the target with `ledgermq group subscribe GROUP TOPIC --from first`.

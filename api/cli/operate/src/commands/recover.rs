@@ -41,7 +41,7 @@ pub struct RecoverArgs {
     output: OutputArgs,
 }
 
-fn broker_group(name: &str) -> Result<RaftGroupId, String> {
+pub(super) fn broker_group(name: &str) -> Result<RaftGroupId, String> {
     match RaftGroupId::parse(name) {
         Some(RaftGroupId::META) => {
             Err("without meta the whole cluster is lost: leave out --group".to_owned())
@@ -185,8 +185,8 @@ impl RecoverArgs {
         };
         let when = if self.group.is_some() { "and only below feature level 12, " } else { "" };
         steps.push(format!(
-            "Before the workers of work queues start, {when}repeat recent subscriptions, which may be lost: ledgermq group \
-             subscribe GROUP TOPIC --from first"
+            "Before the workers of work queues start, {when}repeat recent subscriptions, which may be lost. Raise a feature \
+             level below 12 first, then run: ledgermq group subscribe GROUP TOPIC --from first"
         ));
         let steps = (1..).zip(steps).map(|(number, step)| format!("\n  {number}. {step}"));
         format!("{done}. Until there are more voters, it has the only copy.{}", steps.collect::<String>())

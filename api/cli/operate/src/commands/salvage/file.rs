@@ -56,15 +56,16 @@ fn state(state: &MessageState) -> &'static str {
     }
 }
 
-/// The JSON object for a message.
-pub(super) fn line(message: &Salvaged, record: &MessageRecord) -> Value {
-    let attempts = match message.state {
-        MessageState::DeadLetter { attempts, .. } => Some(attempts),
-        _ => None,
+/// The JSON object for a message. It has the marks of `topic export`, so that `topic import` stores the same message.
+pub(super) fn line(message: &Salvaged, record: &MessageRecord, is_uncompacted: bool) -> Value {
+    let (attempts, is_open) = match message.state {
+        MessageState::DeadLetter { attempts, is_open } => (Some(attempts), Some(is_open)),
+        _ => (None, None),
     };
     let mut value = json!({
         "topic": message.topic, "queue": message.queue, "offset": message.offset, "state": state(&message.state),
-        "unacked_by": message.unacked_by, "attempts": attempts, "original_topic": record.topic,
+        "unacked_by": message.unacked_by, "attempts": attempts, "is_open": is_open, "original_topic": record.topic,
+        "broker_group": message.group.to_string(),
         "message_id": record.message_id, "tag": record.tag, "keys": record.keys,
         "message_group": record.message_group, "priority": record.priority, "lite_topic": record.lite_topic,
         "properties": record.properties.iter().cloned().collect::<BTreeMap<_, _>>(),
@@ -73,6 +74,13 @@ pub(super) fn line(message: &Salvaged, record: &MessageRecord) -> Value {
     let fields: &mut Map<String, Value> = value.as_object_mut().expect("made as an object");
     if record.body_encoding == BodyEncoding::Gzip {
         fields.insert("body_encoding".to_owned(), "gzip".into());
+    }
+    // The queue of a dead letter is not the one that its producer chose.
+    if record.in_queue_order && record.due_ms.is_none() && is_open.is_none() {
+        fields.insert("queue_order".to_owned(), true.into());
+    }
+    if record.body.is_empty() && is_uncompacted {
+        fields.insert("empty_body".to_owned(), true.into());
     }
     match std::str::from_utf8(&record.body) {
         Ok(body) => fields.insert("body".to_owned(), body.into()),

@@ -28,6 +28,7 @@ use wire::values::parse_duration;
 use self::file::{NewFile, line};
 use self::lost::{AllLost, LOST_LISTED_MAX, Lost};
 use self::send::Sender;
+use super::recover::broker_group;
 
 /// Maximum messages that were read but not copied yet.
 const QUEUED_MAX: usize = 32;
@@ -50,6 +51,9 @@ pub struct SalvageArgs {
     /// Write the messages to this new file, one JSON object per line
     #[arg(long, value_name = "FILE", required_unless_present_any = ["endpoint", "profile"])]
     to: Option<PathBuf>,
+    /// Copy only the messages of this broker group, such as one that was given up [default: all broker groups of the node]
+    #[arg(long, value_name = "BROKER_GROUP", value_parser = broker_group)]
+    group: Option<RaftGroupId>,
     /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics and open dead letters are
     /// copied whole
     #[arg(long)]
@@ -79,18 +83,23 @@ impl SalvageArgs {
         let endpoint = broker.as_ref().map(|broker| broker.endpoint.clone());
         let data = self.data.clone();
         let salvage = on_thread(move || Salvage::begin(&data)).await?.map_err(|error| self.failure(error))?;
+        let topics = |is_compacted: bool| {
+            let some =
+                salvage.catalog().topics.values().filter(|it| it.settings.is_compacted() == is_compacted);
+            some.map(|topic| topic.name.clone()).collect()
+        };
         let mut copy = Copying {
             file: self.to.as_deref().map(NewFile::create).transpose()?,
             sender: broker.map(|broker| Sender::new(broker, salvage.catalog(), self.timeout, self.overwrite)),
             only_unacked: self.unacked && salvage.is_catalog_whole(),
-            compacted: BTreeSet::new(),
+            only_group: self.group,
+            compacted: topics(true),
+            uncompacted: topics(false),
             bar: spinner("reading"),
             readable: 0,
             left_out: 0,
             lost: AllLost::default(),
         };
-        let compacted = salvage.catalog().topics.values().filter(|topic| topic.settings.is_compacted());
-        copy.compacted = compacted.map(|topic| topic.name.clone()).collect();
         let (found, mut receiver) = mpsc::channel(QUEUED_MAX);
         let reading = tokio::task::spawn_blocking(move || {
             salvage.run(&mut |message| match found.blocking_send(message) {
@@ -130,7 +139,8 @@ impl SalvageArgs {
         let data = self.data.display();
         if copy.readable == 0 && copy.lost.messages == 0 && copy.lost.places.is_empty() {
             let missing = copy.lost.missing_groups().map(|text| format!(". {text}")).unwrap_or_default();
-            return Err(Failure::Nothing(format!("no messages in {data}{missing}")));
+            let group = self.group.map(|group| format!(" of {group}")).unwrap_or_default();
+            return Err(Failure::Nothing(format!("no messages{group} in {data}{missing}")));
         }
         let sender = copy.sender.as_ref();
         let checked = sender.filter(|sender| !sender.keys.were_skipped);
@@ -238,8 +248,11 @@ struct Copying {
     file: Option<NewFile>,
     sender: Option<Sender>,
     only_unacked: bool,
+    only_group: Option<RaftGroupId>,
     /// The names of the compacted topics.
     compacted: BTreeSet<String>,
+    /// Those of the other topics. A topic is in neither set if `meta` has lost it.
+    uncompacted: BTreeSet<String>,
     bar: ProgressBar,
     readable: u64,
     left_out: u64,
@@ -250,6 +263,7 @@ impl Copying {
     async fn all(&mut self, found: &mut mpsc::Receiver<Found>) -> Result<(), Failure> {
         while let Some(found) = found.recv().await {
             match found {
+                _ if !self.is_selected(&found) => {}
                 Found::Message(message) => self.message(*message).await?,
                 Found::LostFrame { group, damage, messages, may_be_more } => {
                     self.lost.frame(group, &damage, messages, may_be_more)
@@ -260,12 +274,26 @@ impl Copying {
         }
         if let Some(sender) = &mut self.sender {
             sender.finish().await?;
+            if self.only_group.is_none() && self.readable > 0 {
+                sender.create_work_queues().await;
+            }
         }
         if let Some(file) = &mut self.file {
             file.finish()?;
         }
         self.bar.finish_and_clear();
         Ok(())
+    }
+
+    /// Damage to `meta` concerns the messages of every broker group.
+    fn is_selected(&self, found: &Found) -> bool {
+        let group = match found {
+            Found::Message(message) => message.group,
+            Found::LostFrame { group, .. } | Found::LostTables { group } | Found::LostGroup { group } => {
+                *group
+            }
+        };
+        group == RaftGroupId::META || self.only_group.is_none_or(|only| only == group)
     }
 
     async fn message(&mut self, message: Salvaged) -> Result<(), Failure> {
@@ -285,7 +313,7 @@ impl Copying {
             return Ok(());
         }
         if let Some(file) = &mut self.file {
-            file.write(&line(&message, record))?;
+            file.write(&line(&message, record, self.uncompacted.contains(&message.topic)))?;
         }
         match &mut self.sender {
             Some(sender) => sender.send(message).await,

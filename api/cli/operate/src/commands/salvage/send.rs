@@ -7,12 +7,14 @@ use client::access::{Broker, ClientError};
 use client::router::Tries;
 use machine::by_name::ByName;
 use machine::catalog::{Catalog, Topic, TopicType};
+use machine::rules::names::owner;
 use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
 use raft::salvage::{MessageState, Salvaged, fingerprint};
 use serde_json::{Value, json};
 use store::record::MessageRecord;
 use terminal::ask;
 use terminal::exit::Failure;
+use terminal::output::note;
 use terminal::target::ADMIN_TIMEOUT;
 use tonic::Code;
 use wire::properties::TIMER_KEY;
@@ -227,7 +229,7 @@ impl Sender {
         }
         if self.batch_topic != record.topic {
             self.flush().await?;
-            self.create_topic(&record).await?;
+            self.create_topic(&record.topic, kind_for(&record)).await?;
             self.batch_topic.clone_from(&record.topic);
         }
         let is_compacted = self.compacted.contains(&record.topic);
@@ -330,12 +332,29 @@ impl Sender {
         Ok(())
     }
 
-    /// Creates the topic of a message. An existing topic is not changed.
-    async fn create_topic(&mut self, record: &MessageRecord) -> Result<(), Failure> {
-        if self.created.contains(&record.topic) {
+    /// Creates the work queues that got no message. Otherwise their first producer would create topics that keep nothing. All
+    /// messages are stored by now, so a failure is only a warning.
+    pub(super) async fn create_work_queues(&mut self) {
+        let kept =
+            self.topics.values().filter(|it| it.settings.keeps_unacknowledged() && owner(&it.name).is_none());
+        let kept: Vec<_> = kept.map(|topic| (topic.name.clone(), topic.kind)).collect();
+        for (name, kind) in kept {
+            if let Err(failure) = self.create_topic(&name, kind).await {
+                note(&format!(
+                    "warning: the work queue {name} was not created at the target, nor were the following ones without messages: \
+                     {failure}. Create them before their producers start"
+                ));
+                return;
+            }
+        }
+    }
+
+    /// Creates a topic, with the type `kind` if the catalog lacks it. An existing topic is not changed.
+    async fn create_topic(&mut self, name: &str, kind: TopicType) -> Result<(), Failure> {
+        if self.created.contains(name) {
             return Ok(());
         }
-        let request = match self.topics.get(&record.topic) {
+        let request = match self.topics.get(name) {
             Some(topic) => admin::CreateTopicRequest {
                 name: topic.name.clone(),
                 r#type: topic.kind as i32,
@@ -344,8 +363,8 @@ impl Sender {
                 settings: Some(settings(topic)),
             },
             None => admin::CreateTopicRequest {
-                name: record.topic.clone(),
-                r#type: kind_for(record) as i32,
+                name: name.to_owned(),
+                r#type: kind as i32,
                 queues: QUEUES,
                 if_not_exists: true,
                 settings: None,
@@ -354,18 +373,18 @@ impl Sender {
         let broker = &self.broker;
         let settings = ask!(broker.create_topic(request))?.topic.and_then(|topic| topic.settings);
         if settings.as_ref().is_some_and(|settings| settings.keep_unacknowledged()) {
-            self.work_queues.insert(record.topic.clone());
+            self.work_queues.insert(name.to_owned());
         }
-        let old_limit = self.topics.get(&record.topic).and_then(|topic| topic.settings.retention_bytes);
+        let old_limit = self.topics.get(name).and_then(|topic| topic.settings.retention_bytes);
         if settings.as_ref().is_some_and(|settings| settings.retention_bytes() > 0) {
-            self.limited.insert(record.topic.clone());
+            self.limited.insert(name.to_owned());
         } else if let Some(bytes) = old_limit.filter(|bytes| *bytes > 0) {
-            self.unlimited.insert(record.topic.clone(), bytes);
+            self.unlimited.insert(name.to_owned(), bytes);
         }
         if settings.is_some_and(|settings| settings.compact()) {
-            self.compacted.insert(record.topic.clone());
+            self.compacted.insert(name.to_owned());
         }
-        self.created.insert(record.topic.clone());
+        self.created.insert(name.to_owned());
         Ok(())
     }
 

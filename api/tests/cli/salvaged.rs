@@ -1,0 +1,93 @@
+//! The messages of a salvage arrive as their producers sent them, also by way of its file.
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testkit::until;
+
+use super::exports::{send_as_rocketmq_4, send_with_flags};
+use super::shell::Node;
+
+/// Stops a node. Returns its directory, and the start of a command that salvages its data.
+fn stopped(node: Node) -> (TempDir, String) {
+    assert_eq!(node.process.end("TERM"), Some(0));
+    let salvage = format!("ledgermq log salvage {}/data", node.scratch.path().display());
+    (node.scratch, salvage)
+}
+
+fn rows(node: &Node, script: &str) -> Vec<Value> {
+    node.run(script).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn the_rows_of_a_list_and_of_a_salvage_can_be_sent_with_system_properties_of_rocketmq_4() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run("ledgermq topic create old --type mixed --queues 1");
+    let properties = [("WAIT", "true"), ("BUYER_ID", "1"), ("colour", "red")];
+    send_with_flags(&old, "old", "a", &properties, ("-7", "0"));
+    node.write("listed", old.json("ledgermq message list old")["messages"].as_array().unwrap().clone());
+    let (_data, salvage) = stopped(old);
+    node.run(&format!("{salvage} --to salvaged"));
+    for file in ["listed", "salvaged"] {
+        let sent = node.ends(0, &format!("ledgermq send {file} --from-file {file}"));
+        assert!(sent.err.contains("the property BUYER_ID is left out"), "{sent:?}");
+        let rows = node.exported(file);
+        let found: Vec<_> = rows.iter().map(|row| json!([row["rocketmq_flag"], row["properties"]])).collect();
+        assert_eq!(found, [json!([-7, { "colour": "red" }])], "{file}");
+    }
+}
+
+#[test]
+fn an_import_of_the_file_keeps_a_chosen_queue_and_an_empty_body() {
+    let (old, node) = (Node::start(), Node::start());
+    let bodies: Vec<String> = (0..20).map(|number| number.to_string()).chain([String::new()]).collect();
+    for node in [&old, &node] {
+        node.run("ledgermq topic create orders --queues 4");
+    }
+    bodies
+        .iter()
+        .for_each(|body| send_as_rocketmq_4(&old, "orders", body, &[("KEYS", "k"), ("WAIT", "true")]));
+    let (_data, salvage) = stopped(old);
+    node.run(&format!("{salvage} --to file; ledgermq topic import orders --from-file file --new-ids"));
+    let stored = rows(&node, "ledgermq topic export orders");
+    assert_eq!(stored.iter().map(|row| row["body"].as_str().unwrap()).collect::<Vec<_>>(), bodies);
+    assert!(stored.iter().all(|row| row["queue"] == 0 && row["queue_order"] == true), "{stored:?}");
+}
+
+#[test]
+fn the_file_says_which_dead_letters_are_open() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run("ledgermq group create once --max-attempts 1");
+    for (body, then) in [("discarded", "ledgermq dlq discard once --all --yes"), ("open", "")] {
+        old.run(&format!(
+            "ledgermq send jobs --body {body}; ledgermq receive jobs -g once --wait 60s --nack"
+        ));
+        until("the dead letter", || old.json("ledgermq dlq list once")["dead_letters"] != json!([]));
+        old.run(then);
+    }
+    let (_data, salvage) = stopped(old);
+    let letters = rows(&node, &format!("{salvage} --to file >&2; grep '\"dead_letter\"' file | tee letters"));
+    let states: Vec<_> = letters.iter().map(|row| json!([row["body"], row["is_open"]])).collect();
+    assert_eq!(states, [json!(["discarded", false]), json!(["open", true])]);
+    node.run("ledgermq send again --from-file letters");
+    assert!(node.exported("again").iter().all(|row| row["properties"] == json!({})));
+}
+
+#[test]
+fn a_salvage_copies_one_broker_group_or_also_creates_empty_work_queues() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run(
+        "ledgermq cluster add-groups; ledgermq topic create idle --keep unacknowledged
+         for group in g1 g2; do ledgermq topic create $group --broker-group $group; ledgermq send $group --body $group; done",
+    );
+    let (_data, salvage) = stopped(old);
+    let send = format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT");
+    let selected = rows(&node, &format!("{send} --group g2 --to file >&2; cat file"));
+    assert_eq!(selected.iter().map(|row| &row["broker_group"]).collect::<Vec<_>>(), ["g2"]);
+    assert_eq!(node.bodies("g2"), ["g2"]);
+    assert_eq!(node.json("ledgermq topic list")["topics"].as_array().unwrap().len(), 1);
+    node.fails(3, &format!("{send} --group g3"), &["no messages of g3"]);
+
+    node.fails(0, &send, &["ledgermq group subscribe GROUP idle --from first"]);
+    assert!(node.run("ledgermq topic describe idle").contains("keep unacknowledged"));
+    assert_eq!((node.bodies("g1"), node.bodies("g2")), (vec!["g1".to_owned()], vec!["g2".to_owned()]));
+}
