@@ -85,7 +85,7 @@ fn a_row_deletes_its_key_or_the_file_gets_one_warning() {
 #[test]
 fn an_exported_record_is_read_again() {
     let record = Record {
-        body: vec![0xff, 0, b'\n'],
+        body: vec![0x1f, 0x8b, 0xff, 0, b'\n'],
         is_compressed: true,
         tag: Some(" ".to_owned()),
         keys: vec!["a b".to_owned(), "c\td".to_owned()],
