@@ -163,8 +163,9 @@ impl FeatureLevel {
     pub const KEYS_IN_PLACE: FeatureLevel = FeatureLevel(12);
     /// A copy gets the added queues and the spreads of its original during its promotion ([`crate::mirrors::SealedCopy::queues`]).
     pub const LATE_GROWTH: FeatureLevel = FeatureLevel(12);
-    /// A promotion counts the finished messages that a copy delivers again ([`crate::handover::HandoverQuery::Repeated`]).
-    pub const COUNTED_REPEATS: FeatureLevel = FeatureLevel(12);
+    /// A promotion counts the messages that a sealed copy repeats or skips ([`crate::handover::HandoverQuery::Repeated`],
+    /// [`crate::handover::HandoverQuery::SkippedAfterSeal`]).
+    pub const LAST_PROGRESS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

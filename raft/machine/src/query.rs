@@ -358,8 +358,8 @@ pub enum Answer {
     DeadLetterCounts(Vec<DeadLetterCount>),
     /// To [`HandoverQuery::Delayed`].
     Delayed(DelayedPage),
-    /// To [`HandoverQuery::Starts`], [`HandoverQuery::Lacking`], [`HandoverQuery::Skipped`], [`HandoverQuery::Repeated`] and
-    /// [`HandoverQuery::Subscribes`], one for each queue, cursor or consumer group.
+    /// To [`HandoverQuery::Starts`], [`HandoverQuery::Lacking`], [`HandoverQuery::Skipped`], [`HandoverQuery::Repeated`],
+    /// [`HandoverQuery::SkippedAfterSeal`] and [`HandoverQuery::Subscribes`], one for each queue, cursor or consumer group.
     Numbers(Vec<u64>),
     /// To [`HandoverQuery::Taken`], one for each queue.
     Taken(Vec<Option<Taken>>),

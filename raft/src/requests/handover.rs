@@ -60,6 +60,10 @@ pub(super) fn answer(group: &Group, query: HandoverQuery) -> Result<Answer, AskE
         HandoverQuery::Repeated(places) => {
             Answer::Numbers(places.iter().map(|it| group.replica().broker().repeated(it)).collect())
         }
+        HandoverQuery::SkippedAfterSeal(places) => {
+            let counts = places.iter().map(|place| group.replica().broker().skipped_after_seal(place));
+            Answer::Numbers(counts.collect::<Result<_, _>>().map_err(failed)?)
+        }
         HandoverQuery::Subscribes(topics, consumers) => {
             let subscribes = |id| u64::from(group.replica().broker().subscribes(id, topics.as_ref()));
             Answer::Numbers(consumers.into_iter().map(subscribes).collect())

@@ -138,6 +138,30 @@ fn a_promotion_warns_of_acknowledgements_in_its_last_step() {
 }
 
 #[test]
+fn a_promotion_lists_a_reset_in_its_last_step() {
+    let sites = Sites::start(&[
+        "topic create orders --queues 1",
+        "send orders --body job --count 100",
+        "receive orders --group billing --max 100 --wait 1m",
+    ]);
+    sites.mirror(|number, source| {
+        run(
+            source,
+            &format!("group reset-offset billing orders --queue 0 --to-offset {} --yes", 100 - number),
+        )
+        .code(0);
+    });
+    let promoted = run(&sites.target, "mirror promote dr --yes --wait 2m -o json").code(1).json();
+    let next = |local: &Local| {
+        json(local, "group offsets billing orders")["queues"][0]["next_offset"].as_u64().expect("an offset")
+    };
+    let skipped = next(&sites.target) - next(&sites.source);
+    assert_eq!(listed(&promoted), [format!("group {skipped}")], "{promoted}");
+    assert_eq!(promoted["left_behind"][0]["group"], "billing");
+    assert_eq!(copy(&promoted)["missing"], skipped, "{promoted}");
+}
+
+#[test]
 fn a_copy_that_lacks_a_queue_gets_the_delayed_messages_of_its_other_queues() {
     let sites = Sites::start(&[
         "topic create orders --type mixed --queues 1",

@@ -1,7 +1,7 @@
 //! Compares sealed copies with the layout of their originals, and with the progress of consumer groups at the source.
 //!
 //! A sealed copy gets no more messages and no more progress. So the source now shows every spread that a copied message has followed,
-//! and every acknowledgement that came too late. Nothing here depends on an earlier attempt, or on the node that made it.
+//! and every acknowledgement or reset that came too late. Nothing here depends on an earlier attempt, or on the node that made it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,32 @@ use machine::mirrors::{NewMirror, Original, matches};
 
 use super::cursors::Queues;
 use super::inventory::{Comparison, Promotion};
+use super::source::SourceCursor;
 use super::{in_time, sentence, settings};
 
 /// Numbers of messages, by the names of a topic and a consumer group.
-type Repeats = BTreeMap<(String, String), u64>;
+#[derive(Default)]
+struct Sums(BTreeMap<(String, String), u64>);
+
+impl Sums {
+    fn add(&mut self, cursor: &SourceCursor, count: u64) {
+        if count > 0 {
+            let sum = self.0.entry((cursor.topic.clone(), cursor.group.clone())).or_default();
+            *sum = sum.saturating_add(count);
+        }
+    }
+
+    fn items(self, cause: fn(u64) -> Cause) -> impl Iterator<Item = LeftBehind> {
+        self.0.into_iter().map(move |((topic, group), count)| LeftBehind::new(&topic, &group, cause(count)))
+    }
+}
+
+/// The messages that are finished only at the source, and those that are finished only here.
+#[derive(Default)]
+struct Differences {
+    repeated: Sums,
+    skipped: Sums,
+}
 
 impl Promotion<'_> {
     /// Returns the differences between the sealed copies and the source that `inventory` does not show.
@@ -26,46 +48,42 @@ impl Promotion<'_> {
             return Vec::new();
         }
         let mut found = self.outgrown().await.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)]);
-        let uncounted = |why| vec![LeftBehind::new("", "", Cause::UncountedRepeats(why))];
-        found.extend(self.repeats(inventory).await.unwrap_or_else(uncounted));
+        let mut differences = Differences::default();
+        let failure = self.compare_progress(inventory, &mut differences).await.err();
+        found.extend(differences.skipped.items(Cause::SkippedAfterSeal));
+        match failure {
+            Some(why) => found.push(LeftBehind::new("", "", Cause::UncountedRepeats(why))),
+            None => found.extend(differences.repeated.items(Cause::Repeats)),
+        }
         found
     }
 
-    /// A warning for each consumer group and copy with messages that are finished only at the source.
-    async fn repeats(&self, inventory: &Comparison) -> Result<Vec<LeftBehind>, String> {
+    /// Compares the consumer groups in all copies. After a failure, `found` has the differences up to that point.
+    async fn compare_progress(&self, inventory: &Comparison, found: &mut Differences) -> Result<(), String> {
         let Promotion { duties, catalog, mirror, client, .. } = *self;
-        if catalog.feature_level < FeatureLevel::COUNTED_REPEATS || mirror.link.groups.is_empty() {
-            return Ok(Vec::new());
+        if catalog.feature_level < FeatureLevel::LAST_PROGRESS || mirror.link.groups.is_empty() {
+            return Ok(());
         }
         // Offsets of two histories name different messages.
         let uncounted = inventory.left_behind.iter().filter(|item| item.is_uncounted());
         let uncounted: BTreeSet<&String> = uncounted.map(|item| &item.topic).collect();
-        let mut sums = Repeats::new();
         for (group, mut some) in self.parts() {
             some.retain(|(key, it)| {
                 inventory.queues.contains_key(&key.topic) && !uncounted.contains(&it.topic)
             });
             if !some.is_empty() {
                 let queues = Queues { duties, catalog, mirror, client, group, queues: &some };
-                in_time(self.deadline(), self.add_repeats(&queues, &mut sums)).await?;
+                in_time(self.deadline(), self.add_differences(&queues, found)).await?;
             }
         }
-        sums.retain(|_, count| *count > 0);
-        let warning = |((topic, group), count): ((String, String), u64)| {
-            LeftBehind::new(&topic, &group, Cause::Repeats(count))
-        };
-        Ok(sums.into_iter().map(warning).collect())
+        Ok(())
     }
 
-    async fn add_repeats(&self, queues: &Queues<'_>, sums: &mut Repeats) -> Result<(), String> {
+    async fn add_differences(&self, queues: &Queues<'_>, found: &mut Differences) -> Result<(), String> {
         let progress = queues.read(&[]).await?;
         if progress.is_partial {
             return Err("the source has not reported the last progress of consumer groups".to_owned());
         }
-        let mut add = |topic: &str, group: &str, count: u64| {
-            let sum = sums.entry((topic.to_owned(), group.to_owned())).or_default();
-            *sum = sum.saturating_add(count);
-        };
         let mut known = Vec::new();
         let mut places = Vec::new();
         for cursor in &progress.cursors {
@@ -74,13 +92,16 @@ impl Promotion<'_> {
                 places.push(place);
             } else if progress.exact.contains(&cursor.group) {
                 // The consumer group is new at the source, so none of its progress is copied.
-                add(&cursor.topic, &cursor.group, cursor.next.saturating_sub(cursor.unacked.len() as u64));
+                found.repeated.add(cursor, cursor.next.saturating_sub(cursor.unacked.len() as u64));
             }
         }
         let mirrors = self.duties.mirrors();
-        let counts = mirrors.ask_each(queues.group, places, HandoverQuery::Repeated, self.deadline());
-        for (cursor, count) in known.into_iter().zip(counts.await.map_err(sentence)?) {
-            add(&cursor.topic, &cursor.group, count);
+        let skipped: fn(_) -> _ = HandoverQuery::SkippedAfterSeal;
+        for (query, sums) in [(skipped, &mut found.skipped), (HandoverQuery::Repeated, &mut found.repeated)] {
+            let counts = mirrors.ask_each(queues.group, places.clone(), query, self.deadline());
+            for (cursor, count) in known.iter().zip(counts.await.map_err(sentence)?) {
+                sums.add(cursor, count);
+            }
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! on each queue, and an election moves the work. What an earlier leader still brings changes nothing: the state machine
 //! compares offsets.
 
+mod changes;
 mod copying;
 mod cursors;
 mod deleted;

@@ -77,12 +77,14 @@ pub enum Cause {
     Outgrown,
     /// At most this many messages that a consumer group has finished at the source, and gets again from the sealed copy.
     Repeats(u64),
-    /// Such messages could not be counted.
+    /// The last progress at the source could not be compared with the sealed copy.
     UncountedRepeats(String),
     /// The source has reported only the beginning of a consumer group's progress.
     Unacked,
     /// Messages that a reset at the source has brought back for a consumer group, which has its own progress in the copy.
     Skipped(u64),
+    /// The same for any consumer group of a sealed copy.
+    SkippedAfterSeal(u64),
     /// Messages that the copy has deleted, and the source still keeps.
     DeletedHere(u64),
     /// Messages that the source deleted before they were copied.
@@ -245,9 +247,13 @@ impl LeftBehind {
                      its consumers there"
                 ),
             ),
-            Cause::UncountedRepeats(why) => {
-                (REPEATS, None, format!("consumer groups may get their last finished messages again: {why}"))
-            }
+            Cause::UncountedRepeats(why) => (
+                REPEATS,
+                None,
+                format!(
+                    "consumer groups may get their last finished messages again, and miss a late reset at the source: {why}"
+                ),
+            ),
             Cause::Unacked => (
                 "group",
                 None,
@@ -262,6 +268,14 @@ impl LeftBehind {
                 format!(
                     "{reader} has its own progress in the copy of {of}, and would skip {count} messages that a reset at the source \
                      has brought back: run `ledgermq group delete-subscription` here, and it follows the source again"
+                ),
+            ),
+            Cause::SkippedAfterSeal(count) => (
+                "group",
+                Some(count),
+                format!(
+                    "{reader} skips up to {count} messages of {of} that a reset or a retry at the source has brought back: to \
+                     deliver them, run `ledgermq group reset-offset` here"
                 ),
             ),
             Cause::DeletedHere(count) => (
@@ -313,7 +327,7 @@ impl LeftBehind {
     }
 
     /// Cuts a list to [`LEFT_BEHIND_MAX`] items. Warnings of repeats are dropped first, because they must not hide a loss. They exist only from
-    /// [`crate::features::FeatureLevel::COUNTED_REPEATS`] on, so older replicas keep the same items.
+    /// [`crate::features::FeatureLevel::LAST_PROGRESS`] on, so older replicas keep the same items.
     pub fn cut(items: &mut Vec<LeftBehind>) {
         let others = items.iter().filter(|item| item.kind != REPEATS).count();
         let mut places = 0..LEFT_BEHIND_MAX.saturating_sub(others);
@@ -324,6 +338,12 @@ impl LeftBehind {
     /// Whether only a dry run lists it. Scripts expect an empty list after a promotion that left nothing behind.
     pub fn is_for_dry_run(&self) -> bool {
         self.kind == COMPARED_BROKERS || self.kind == UNCHECKED_TIMERS
+    }
+
+    /// Whether both items count the messages that one consumer group skips in one topic.
+    pub fn is_same_skip(&self, other: &LeftBehind) -> bool {
+        let is_skip = |item: &LeftBehind| item.kind == "group" && item.messages.is_some();
+        is_skip(self) && is_skip(other) && self.topic == other.topic && self.group == other.group
     }
 
     /// Whether its cause is [`Cause::Uncounted`].

@@ -61,8 +61,11 @@ pub enum HandoverQuery {
     /// [`crate::features::FeatureLevel::LASTING_KEEPING`].
     Subscribes(Option<BTreeSet<TopicId>>, Vec<ConsumerGroupId>),
     /// At the copy: for cursors of the source, how many of their finished messages the consumer group gets here. Needs
-    /// [`crate::features::FeatureLevel::COUNTED_REPEATS`].
+    /// [`crate::features::FeatureLevel::LAST_PROGRESS`].
     Repeated(Vec<CursorPlace>),
+    /// At a sealed copy: for cursors of the source, how many of their unfinished messages the consumer group skips here. Needs
+    /// [`crate::features::FeatureLevel::LAST_PROGRESS`].
+    SkippedAfterSeal(Vec<CursorPlace>),
 }
 
 /// The rows of handovers in a broker group.

@@ -1,14 +1,15 @@
 //! Finds resets at the source that a cursor in a copy has missed.
 //!
 //! A consumer group that has received from a copy keeps its own progress. The earlier part of that progress came from the source, and
-//! a reset there takes it back. So the copy remembers where that part ends.
+//! a reset there takes it back. So the copy remembers where that part ends. A sealed copy follows no reset, whoever has read it.
 
 use store::tables::TableStore;
 use store::tables::queues::handover::CopiedProgressRow;
 
-use crate::Machine;
+use crate::catalog::StartFrom;
 use crate::deliveries::cursor::CursorKey;
 use crate::query::CursorPlace;
+use crate::{Machine, MachineFailure};
 
 impl<T: TableStore> Machine<T> {
     /// Remembers that a cursor has just followed the source to this place.
@@ -43,6 +44,33 @@ impl<T: TableStore> Machine<T> {
         let waiting_here = self.cursors[&key].unacked.range(unread.clone()).count();
         let unacked = place.unacked.iter().filter(|offset| **offset < copied.acked_below).count();
         unread.end - unread.start - waiting_here as u64 + unacked as u64
+    }
+
+    /// The same for a sealed copy, in which no cursor follows the source. It leaves out the unacked messages of [`Machine::lacking`].
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn skipped_after_seal(&self, place: &CursorPlace) -> Result<u64, MachineFailure> {
+        let key = CursorKey { consumer: place.consumer, queue: place.queue };
+        if self.has_own_place(key) {
+            return Ok(self.skipped_by_own_progress(place));
+        }
+        // The cursor itself can be further: a receive skips filtered and expired messages without a lease.
+        let copied = self.handovers.progress.get(&key).map(|row| row.next);
+        let Some(next) = copied.or_else(|| self.copied_start(key.consumer, key.queue, StartFrom::Last))
+        else {
+            return Ok(0);
+        };
+        let waiting = self.cursors.get(&key).map(|cursor| &cursor.unacked);
+        let unread = place.next.min(next)..next;
+        let waiting_here = waiting.map_or(0, |it| it.range(unread.clone()).count());
+        let mut skipped = unread.end - unread.start - waiting_here as u64;
+        for offset in place.unacked.iter().copied().filter(|offset| *offset < next) {
+            if waiting.is_none_or(|it| !it.contains(offset)) {
+                skipped += u64::from(self.queues.peek(self.progress.tables(), key.queue, offset)?.is_some());
+            }
+        }
+        Ok(skipped)
     }
 
     fn put_copied_progress(&mut self, key: CursorKey, acked_below: u64, next: u64) {

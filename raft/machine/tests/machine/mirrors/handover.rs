@@ -204,6 +204,27 @@ fn messages_that_are_finished_only_at_the_source_are_counted() {
 }
 
 #[test]
+fn messages_that_are_finished_only_in_a_sealed_copy_are_counted() {
+    let mut target = Target::new();
+    target.append(0, &[0, 1, 2, 3, 4, 5], 6);
+    let skipped = |target: &Target, next, unacked: &[u64]| {
+        let unacked = unacked.to_vec();
+        let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next, unacked, retried: Vec::new() };
+        target.0.machine.skipped_after_seal(&place).unwrap()
+    };
+    assert_eq!(skipped(&target, 0, &[]), 0, "no progress is copied");
+    target.one(encode_mirror_start(CONSUMER, QUEUE, 2, None));
+    assert_eq!((skipped(&target, 2, &[]), skipped(&target, 0, &[])), (0, 2), "a reset before the start");
+    target.one(place(4, &[2]));
+    assert_eq!(skipped(&target, 4, &[2]), 0, "nothing has changed at the source");
+    assert_eq!(skipped(&target, 6, &[5]), 0, "the source has read on");
+    assert_eq!(skipped(&target, 0, &[]), 3, "0, 1 and 3");
+    assert_eq!(skipped(&target, 6, &[2, 3, 5]), 1, "the source has read on after its reset");
+    assert_eq!(offsets(&target.receive()), [2, 4, 5]);
+    assert_eq!((skipped(&target, 4, &[2]), skipped(&target, 0, &[])), (0, 3), "with its own progress");
+}
+
+#[test]
 fn a_reset_at_the_source_is_found_after_the_group_has_received_here() {
     let mut target = Target::new();
     target.append(0, &[0, 1, 2, 3, 4, 5], 6);
