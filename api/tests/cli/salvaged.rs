@@ -91,3 +91,29 @@ fn a_salvage_copies_one_broker_group_or_also_creates_empty_work_queues() {
     assert!(node.run("ledgermq topic describe idle").contains("keep unacknowledged"));
     assert_eq!((node.bodies("g1"), node.bodies("g2")), (vec!["g1".to_owned()], vec!["g2".to_owned()]));
 }
+
+#[test]
+fn a_refused_work_queue_does_not_stop_the_others_even_without_any_message() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run("for name in a b c; do ledgermq topic create $name --keep unacknowledged; done");
+    node.run("ledgermq topic create b");
+    let (_data, salvage) = stopped(old);
+    let send = format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT");
+    node.fails(3, &send, &["work queues at the target: b.", "ledgermq group subscribe GROUP c --from first"]);
+    for name in ["a", "c"] {
+        assert!(node.run(&format!("ledgermq topic describe {name}")).contains("keep unacknowledged"));
+    }
+}
+
+#[test]
+fn an_import_of_the_file_keeps_the_trace_context_and_the_host() {
+    let (old, node) = (Node::start(), Node::start());
+    node.run("ledgermq topic create orders");
+    old.write("rows", vec![json!({ "body": "a", "trace_context": "00-1", "born_host": "till-7" })]);
+    old.run("ledgermq topic import orders --from-file rows");
+    let (_data, salvage) = stopped(old);
+    node.run(&format!("{salvage} --to file; ledgermq topic import orders --from-file file --new-ids"));
+    let stored = rows(&node, "ledgermq topic export orders");
+    let found: Vec<_> = stored.iter().map(|row| json!([row["trace_context"], row["born_host"]])).collect();
+    assert_eq!(found, [json!(["00-1", "till-7"])]);
+}

@@ -345,7 +345,7 @@ impl Import<'_> {
         if *repeats > 0 {
             note(&format!(
                 "warning: {} not stored again: the topic had a message with the same id or dedup property a \
-                 moment ago. With --new-ids, ids do not count",
+                 moment ago. With --new-ids, only the dedup property counts",
                 counted_were(*repeats, "message")
             ));
         }

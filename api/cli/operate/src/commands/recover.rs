@@ -44,7 +44,7 @@ pub struct RecoverArgs {
 pub(super) fn broker_group(name: &str) -> Result<RaftGroupId, String> {
     match RaftGroupId::parse(name) {
         Some(RaftGroupId::META) => {
-            Err("without meta the whole cluster is lost: leave out --group".to_owned())
+            Err("meta is not a broker group, and concerns the whole cluster: leave out --group".to_owned())
         }
         Some(group) => Ok(group),
         None => Err("the broker groups are called g1, g2, ...".to_owned()),

@@ -70,6 +70,7 @@ pub(super) fn line(message: &Salvaged, record: &MessageRecord, is_uncompacted: b
         "message_group": record.message_group, "priority": record.priority, "lite_topic": record.lite_topic,
         "properties": record.properties.iter().cloned().collect::<BTreeMap<_, _>>(),
         "due_unix_ms": record.due_ms, "born_unix_ms": record.born_ms, "stored_unix_ms": message.stored_ms,
+        "born_host": record.born_host, "trace_context": record.trace_context,
     });
     let fields: &mut Map<String, Value> = value.as_object_mut().expect("made as an object");
     if record.body_encoding == BodyEncoding::Gzip {

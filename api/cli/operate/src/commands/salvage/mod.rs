@@ -140,6 +140,7 @@ impl SalvageArgs {
         if copy.readable == 0 && copy.lost.messages == 0 && copy.lost.places.is_empty() {
             let missing = copy.lost.missing_groups().map(|text| format!(". {text}")).unwrap_or_default();
             let group = self.group.map(|group| format!(" of {group}")).unwrap_or_default();
+            copy.warn();
             return Err(Failure::Nothing(format!("no messages{group} in {data}{missing}")));
         }
         let sender = copy.sender.as_ref();
@@ -150,6 +151,7 @@ impl SalvageArgs {
             "sent": sender.map(|sender| sender.sent), "not_sent": sender.map(|sender| sender.not_sent.value(checked.is_some())),
             "without_timer_key": checked.map(|sender| sender.without_timer_key),
             "left_out_by_time": checked.map(|sender| sender.keys.left_out_by_time()),
+            "missing_work_queues": sender.map(|sender| &sender.missing_work_queues),
             "lost_messages": copy.lost.messages,
             "more_may_be_lost": copy.lost.has_uncounted, "may_have_refused_messages": copy.lost.may_have_refused,
             "lost_groups": copy.lost.groups.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -164,9 +166,7 @@ impl SalvageArgs {
                  and check that file: it has the replaced messages, too",
             );
         }
-        for warning in sender.map(Sender::warnings).unwrap_or_default() {
-            note(&format!("warning: {warning}"));
-        }
+        copy.warn();
         match (copy.readable, sender.and_then(|sender| sender.not_sent.error())) {
             (0, _) => Err(Failure::Failed(format!("no message in {data} can be read"))),
             (_, None) => Ok(()),
@@ -274,7 +274,7 @@ impl Copying {
         }
         if let Some(sender) = &mut self.sender {
             sender.finish().await?;
-            if self.only_group.is_none() && self.readable > 0 {
+            if self.only_group.is_none() {
                 sender.create_work_queues().await;
             }
         }
@@ -283,6 +283,12 @@ impl Copying {
         }
         self.bar.finish_and_clear();
         Ok(())
+    }
+
+    fn warn(&self) {
+        for warning in self.sender.iter().flat_map(Sender::warnings) {
+            note(&format!("warning: {warning}"));
+        }
     }
 
     /// Damage to `meta` concerns the messages of every broker group.

@@ -157,6 +157,8 @@ pub(super) struct Sender {
     /// Sent delayed messages whose timer keys the broker could not register.
     pub(super) without_timer_key: u64,
     pub(super) not_sent: NotSent,
+    /// Work queues without a message that the broker may lack, or has with settings that keep nothing.
+    pub(super) missing_work_queues: Vec<String>,
     pub(super) keys: KeyChecks,
 }
 
@@ -182,6 +184,7 @@ impl Sender {
             sent: 0,
             without_timer_key: 0,
             not_sent: NotSent::default(),
+            missing_work_queues: Vec::new(),
             keys: KeyChecks::default(),
         }
     }
@@ -338,14 +341,19 @@ impl Sender {
         let kept =
             self.topics.values().filter(|it| it.settings.keeps_unacknowledged() && owner(&it.name).is_none());
         let kept: Vec<_> = kept.map(|topic| (topic.name.clone(), topic.kind)).collect();
-        for (name, kind) in kept {
-            if let Err(failure) = self.create_topic(&name, kind).await {
-                note(&format!(
-                    "warning: the work queue {name} was not created at the target, nor were the following ones without messages: \
-                     {failure}. Create them before their producers start"
-                ));
-                return;
+        let mut kept = kept.into_iter();
+        while let Some((name, kind)) = kept.next() {
+            let Err(failure) = self.create_topic(&name, kind).await else { continue };
+            let mut names = vec![name];
+            if matches!(failure.itself(), Failure::Unreachable(_)) {
+                // Each further call would wait for its timeout.
+                names.extend(kept.by_ref().map(|(name, _)| name).filter(|it| !self.created.contains(it)));
             }
+            note(&format!(
+                "warning: before the producers start, create or correct these work queues at the target: {}. The cause: {failure}",
+                names.join(", ")
+            ));
+            self.missing_work_queues.extend(names);
         }
     }
 
