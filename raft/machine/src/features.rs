@@ -164,7 +164,7 @@ impl FeatureLevel {
     /// A copy gets the added queues and the spreads of its original during its promotion ([`crate::mirrors::SealedCopy::queues`]).
     pub const LATE_GROWTH: FeatureLevel = FeatureLevel(12);
     /// A promotion counts the messages that a sealed copy repeats or skips ([`crate::handover::HandoverQuery::Repeated`],
-    /// [`crate::handover::HandoverQuery::SkippedAfterSeal`]).
+    /// [`crate::handover::HandoverQuery::SkippedAfterSeal`]). A mirror's full list drops its warnings first.
     pub const LAST_PROGRESS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);

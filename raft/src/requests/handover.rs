@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use machine::catalog::StartFrom;
-use machine::handover::{DelayedPage, HandoverQuery, NO_CONSUMER};
+use machine::handover::{DelayedPage, HandoverQuery, LastPlace, NO_CONSUMER};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{Answer, Query};
 use machine::request::RequestError;
@@ -61,8 +61,11 @@ pub(super) fn answer(group: &Group, query: HandoverQuery) -> Result<Answer, AskE
             Answer::Numbers(places.iter().map(|it| group.replica().broker().repeated(it)).collect())
         }
         HandoverQuery::SkippedAfterSeal(places) => {
-            let counts = places.iter().map(|place| group.replica().broker().skipped_after_seal(place));
-            Answer::Numbers(counts.collect::<Result<_, _>>().map_err(failed)?)
+            let count = |last: &LastPlace| {
+                let start = start_in(group, last.place.consumer, last.place.queue, last.start_here)?;
+                group.replica().broker().skipped_after_seal(last, start).map_err(failed)
+            };
+            Answer::Numbers(places.iter().map(count).collect::<Result<_, _>>()?)
         }
         HandoverQuery::Subscribes(topics, consumers) => {
             let subscribes = |id| u64::from(group.replica().broker().subscribes(id, topics.as_ref()));

@@ -32,13 +32,13 @@ fn listed(mirror: &Value) -> Vec<String> {
 struct Sites {
     relay: Runtime,
     source: Arc<Local>,
-    target: Local,
+    target: Arc<Local>,
 }
 
 impl Sites {
     fn start(at_source: &[&str]) -> Sites {
         let source = Arc::new(Local::start(1, 1).0);
-        let target = Local::start(1, 2).0;
+        let target = Arc::new(Local::start(1, 2).0);
         for line in at_source {
             run(&source, line).code(0);
         }
@@ -159,6 +159,44 @@ fn a_promotion_lists_a_reset_in_its_last_step() {
     assert_eq!(listed(&promoted), [format!("group {skipped}")], "{promoted}");
     assert_eq!(promoted["left_behind"][0]["group"], "billing");
     assert_eq!(copy(&promoted)["missing"], skipped, "{promoted}");
+}
+
+#[test]
+fn a_promotion_lists_a_subscription_that_is_deleted_in_its_last_step() {
+    let sites = Sites::start(&[
+        "topic create orders --queues 1",
+        "send orders --body job --count 20",
+        "receive orders --group billing --max 20 --wait 1m",
+    ]);
+    // The third inventory follows the seal.
+    sites.mirror(|number, source| {
+        if number == 3 {
+            run(source, "group delete-subscription billing orders --yes").code(0);
+        }
+    });
+    let ended = run(&sites.target, "mirror promote dr --yes --wait 2m -o json");
+    // After a repeated attempt the deletion comes before the seal, and is copied.
+    if run(&sites.target, "receive orders --group billing --max 20 --wait 0s").code == 0 {
+        assert_eq!(listed(&ended.code(0).json()), [""; 0]);
+    } else {
+        assert_eq!(listed(&ended.code(1).json()), ["group 20"]);
+    }
+}
+
+#[test]
+fn expired_messages_that_a_receive_has_dropped_in_the_copy_are_not_listed() {
+    let sites = Sites::start(&[
+        "topic create orders --queues 1",
+        "send orders --body job --count 3",
+        "receive orders --group billing --max 3 --wait 1m --receipts --invisible 1h",
+    ]);
+    let target = sites.target.clone();
+    sites.mirror(move |_, _| {
+        run(&target, "receive orders --group billing --wait 0s").code(3);
+    });
+    run(&sites.source, "topic update orders --ttl 1s").code(0);
+    until("the copied messages have expired", || run(&sites.target, "topic export orders").out.is_empty());
+    assert_eq!(listed(&json(&sites.target, "mirror promote dr --yes --wait 2m")), [""; 0]);
 }
 
 #[test]

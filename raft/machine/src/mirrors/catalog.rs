@@ -9,7 +9,8 @@ use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
 use crate::catalog::{ConsumerGroup, Mapping, Topic};
-use crate::limits::{MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
+use crate::features::FeatureLevel;
+use crate::limits::{LEFT_BEHIND_MAX, MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::meta::topics::topic_not_found;
 use crate::mirrors::handover::{Followed, FollowedGroup, LeftBehind};
@@ -415,7 +416,11 @@ impl<T: TableStore> MetaMachine<T> {
                 mirror.left_behind.push(item);
             }
         }
-        LeftBehind::cut(&mut mirror.left_behind);
+        match self.catalog.feature_level >= FeatureLevel::LAST_PROGRESS {
+            true => LeftBehind::cut(&mut mirror.left_behind),
+            // Replicas of older versions must keep the same items.
+            false => mirror.left_behind.truncate(LEFT_BEHIND_MAX),
+        }
         self.put_mirror(mirror);
         Ok(Outcome::Done)
     }

@@ -463,7 +463,10 @@ impl Queues<'_> {
     }
 
     /// The cursors here that the source does not have.
-    async fn only_here(&self, progress: &SourceProgress) -> Result<Vec<(ConsumerGroupId, QueueKey)>, String> {
+    pub async fn only_here(
+        &self,
+        progress: &SourceProgress,
+    ) -> Result<Vec<(ConsumerGroupId, QueueKey)>, String> {
         let consumers: Vec<_> =
             progress.exact.iter().filter_map(|name| Some(self.catalog.consumers.get(name)?.id)).collect();
         let refused = self.refused(progress);

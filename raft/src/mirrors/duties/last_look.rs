@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use machine::catalog::Topic;
 use machine::features::FeatureLevel;
-use machine::handover::{Cause, HandoverQuery, LeftBehind};
+use machine::handover::{Cause, HandoverQuery, LastPlace, LeftBehind};
 use machine::limits::MIRROR_PATTERNS_MAX;
 use machine::mirrors::{NewMirror, Original, matches};
 
 use super::cursors::Queues;
 use super::inventory::{Comparison, Promotion};
-use super::source::SourceCursor;
+use super::source::{SourceCursor, SourceProgress};
 use super::{in_time, sentence, settings};
 
 /// Numbers of messages, by the names of a topic and a consumer group.
@@ -96,12 +96,17 @@ impl Promotion<'_> {
             }
         }
         let mirrors = self.duties.mirrors();
-        let skipped: fn(_) -> _ = HandoverQuery::SkippedAfterSeal;
-        for (query, sums) in [(skipped, &mut found.skipped), (HandoverQuery::Repeated, &mut found.repeated)] {
-            let counts = mirrors.ask_each(queues.group, places.clone(), query, self.deadline());
-            for (cursor, count) in known.iter().zip(counts.await.map_err(sentence)?) {
-                sums.add(cursor, count);
-            }
+        let counts = mirrors.ask_each(queues.group, places, HandoverQuery::Repeated, self.deadline());
+        for (cursor, count) in known.into_iter().zip(counts.await.map_err(sentence)?) {
+            found.repeated.add(cursor, count);
+        }
+        let restarts = restarts(queues, &progress).await?;
+        let all = progress.cursors.iter().map(|it| (it, true)).chain(restarts.iter().map(|it| (it, false)));
+        let last = |(cursor, is_cursor)| Some((cursor, last_place(queues, &progress, cursor, is_cursor)?));
+        let (known, places): (Vec<_>, Vec<_>) = all.filter_map(last).unzip();
+        let counts = mirrors.ask_each(queues.group, places, HandoverQuery::SkippedAfterSeal, self.deadline());
+        for (cursor, count) in known.into_iter().zip(counts.await.map_err(sentence)?) {
+            found.skipped.add(cursor, count);
         }
         Ok(())
     }
@@ -135,4 +140,36 @@ impl Promotion<'_> {
         }
         Ok(originals)
     }
+}
+
+/// The starts at the source of the consumer groups that have a cursor only here, as after the deletion of a subscription there.
+async fn restarts(queues: &Queues<'_>, progress: &SourceProgress) -> Result<Vec<SourceCursor>, String> {
+    let only_here: BTreeSet<_> = queues.only_here(progress).await?.into_iter().collect();
+    if only_here.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids: BTreeSet<_> = only_here.iter().map(|(consumer, _)| *consumer).collect();
+    let groups = queues.catalog.consumers.values().filter(|group| ids.contains(&group.id));
+    let names: Vec<String> = groups.map(|group| group.name.clone()).collect();
+    let mut starts = queues.read(&names).await?.starts;
+    starts.retain(|start| {
+        queues.here(std::slice::from_ref(start)).any(|(it, _)| only_here.contains(&(it.consumer, it.queue)))
+    });
+    Ok(starts)
+}
+
+/// Leaves out the messages that have lapsed at the source: no consumer would get them there, either.
+fn last_place(
+    queues: &Queues<'_>,
+    progress: &SourceProgress,
+    cursor: &SourceCursor,
+    is_cursor: bool,
+) -> Option<LastPlace> {
+    let (mut place, _) = queues.here(std::slice::from_ref(cursor)).next()?;
+    let lapsed = progress.lapsed.get(&(cursor.topic.clone(), cursor.queue)).copied().unwrap_or(0);
+    place.next = place.next.max(lapsed);
+    place.unacked.retain(|offset| *offset >= lapsed || cursor.retried.binary_search(offset).is_ok());
+    let catalog = queues.catalog;
+    let start_here = catalog.start_of(&catalog.consumers[&cursor.group], &catalog.topics[&cursor.topic]);
+    Some(LastPlace { place, is_cursor, start_here })
 }

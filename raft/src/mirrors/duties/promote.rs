@@ -19,7 +19,6 @@ use machine::catalog::{Catalog, Topic};
 use machine::command::encode_seal_mirrored;
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, LeftBehind};
-use machine::limits::LEFT_BEHIND_MAX;
 use machine::mirrors::{Compared, CopyState, Mirror, QueueHistory, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
@@ -318,7 +317,7 @@ impl Attempt<'_> {
             SealedCopy { topic: copy.id, missing, answered, queues, ordered_queues }
         };
         let copies = promotion.copies.iter().map(sealed).collect();
-        cut_warnings_first(&mut left_behind);
+        LeftBehind::cut(&mut left_behind);
         if promotion.catalog.feature_level < FeatureLevel::HANDOVER {
             left_behind.clear();
         }
@@ -329,15 +328,6 @@ impl Attempt<'_> {
             tracing::warn!(mirror = name, %error, "sealed copies are not promoted yet");
         }
     }
-}
-
-/// Cuts the list of one promotion, so that no warning takes the place of a loss. [`LeftBehind::cut`] cannot do that itself: replicas
-/// of all versions apply it, and must keep the same items.
-fn cut_warnings_first(items: &mut Vec<LeftBehind>) {
-    if items.len() > LEFT_BEHIND_MAX {
-        items.sort_by_key(LeftBehind::is_warning);
-    }
-    LeftBehind::cut(items);
 }
 
 /// Which of these copies a broker group has sealed already.
@@ -397,19 +387,5 @@ async fn seal_promoted(duties: &Duties, group: &Group, (): &mut ()) {
         if let Err(error) = outcome {
             tracing::warn!(group = %group.id, %error, "a promoted copy is not sealed yet");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_list_keeps_a_loss_that_follows_its_warnings() {
-        let loss = LeftBehind::new("orders", "", Cause::Messages(5));
-        let mut items = vec![LeftBehind::new("orders", "billing", Cause::FinishedGroup); LEFT_BEHIND_MAX];
-        items.push(loss.clone());
-        cut_warnings_first(&mut items);
-        assert_eq!((items.len(), &items[0]), (LEFT_BEHIND_MAX, &loss));
     }
 }

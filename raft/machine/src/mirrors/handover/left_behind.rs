@@ -274,7 +274,7 @@ impl LeftBehind {
                 "group",
                 Some(count),
                 format!(
-                    "{reader} skips up to {count} messages of {of} that a reset or a retry at the source has brought back: to \
+                    "{reader} skips up to {count} messages of {of} that it would get at the source, as after a reset there: to \
                      deliver them, run `ledgermq group reset-offset` here"
                 ),
             ),
@@ -326,12 +326,15 @@ impl LeftBehind {
             || self.is_for_dry_run()
     }
 
-    /// Cuts a list to [`LEFT_BEHIND_MAX`] items. Warnings of repeats are dropped first, because they must not hide a loss. They exist only from
-    /// [`crate::features::FeatureLevel::LAST_PROGRESS`] on, so older replicas keep the same items.
+    /// Cuts a list to [`LEFT_BEHIND_MAX`] items. No warning may hide a loss, so it drops warnings of repeats first, and then the other
+    /// warnings.
     pub fn cut(items: &mut Vec<LeftBehind>) {
-        let others = items.iter().filter(|item| item.kind != REPEATS).count();
-        let mut places = 0..LEFT_BEHIND_MAX.saturating_sub(others);
-        items.retain(|item| item.kind != REPEATS || places.next().is_some());
+        let is_repeat: fn(&LeftBehind) -> bool = |item| item.kind == REPEATS;
+        for gives_way in [is_repeat, LeftBehind::is_warning] {
+            let others = items.iter().filter(|item| !gives_way(item)).count();
+            let mut places = 0..LEFT_BEHIND_MAX.saturating_sub(others);
+            items.retain(|item| !gives_way(item) || places.next().is_some());
+        }
         items.truncate(LEFT_BEHIND_MAX);
     }
 

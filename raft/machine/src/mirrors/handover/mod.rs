@@ -22,6 +22,7 @@ pub use former_starts::FormerStarts;
 pub use keeping::{GroupKeeping, Subscribers};
 pub use left_behind::{Cause, LeftBehind};
 pub use owed::{BY_TIMER_KEY, DeadLetterCount, DelayedPage, QueueOwed};
+pub use resets::LastPlace;
 pub use settings::{Followed, FollowedGroup, FollowedTopic};
 pub use starts::NO_COPIED_START;
 pub use take_over::{Lane, Taken};
@@ -63,9 +64,9 @@ pub enum HandoverQuery {
     /// At the copy: for cursors of the source, how many of their finished messages the consumer group gets here. Needs
     /// [`crate::features::FeatureLevel::LAST_PROGRESS`].
     Repeated(Vec<CursorPlace>),
-    /// At a sealed copy: for cursors of the source, how many of their unfinished messages the consumer group skips here. Needs
+    /// At a sealed copy: for places at the source, how many of their unfinished messages the consumer group skips here. Needs
     /// [`crate::features::FeatureLevel::LAST_PROGRESS`].
-    SkippedAfterSeal(Vec<CursorPlace>),
+    SkippedAfterSeal(Vec<LastPlace>),
 }
 
 /// The rows of handovers in a broker group.

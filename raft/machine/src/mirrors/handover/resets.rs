@@ -3,6 +3,7 @@
 //! A consumer group that has received from a copy keeps its own progress. The earlier part of that progress came from the source, and
 //! a reset there takes it back. So the copy remembers where that part ends. A sealed copy follows no reset, whoever has read it.
 
+use serde::{Deserialize, Serialize};
 use store::tables::TableStore;
 use store::tables::queues::handover::CopiedProgressRow;
 
@@ -10,6 +11,17 @@ use crate::catalog::StartFrom;
 use crate::deliveries::cursor::CursorKey;
 use crate::query::CursorPlace;
 use crate::{Machine, MachineFailure};
+
+/// Where a consumer group continues at the source, after its copy is sealed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LastPlace {
+    /// Its cursor there, or else its start.
+    pub place: CursorPlace,
+    /// Whether the source has a cursor.
+    pub is_cursor: bool,
+    /// Where it reads the copy without a cursor.
+    pub start_here: StartFrom,
+}
 
 impl<T: TableStore> Machine<T> {
     /// Remembers that a cursor has just followed the source to this place.
@@ -46,23 +58,23 @@ impl<T: TableStore> Machine<T> {
         unread.end - unread.start - waiting_here as u64 + unacked as u64
     }
 
-    /// The same for a sealed copy, in which no cursor follows the source. It leaves out the unacked messages of [`Machine::lacking`].
+    /// The same for a sealed copy, in which no cursor follows the source. `start` is the offset of [`LastPlace::start_here`]. The count
+    /// leaves out the messages of [`Machine::lacking`].
     ///
     /// # Errors
     /// The tables cannot be read.
-    pub fn skipped_after_seal(&self, place: &CursorPlace) -> Result<u64, MachineFailure> {
+    pub fn skipped_after_seal(&self, last: &LastPlace, start: u64) -> Result<u64, MachineFailure> {
+        let place = &last.place;
         let key = CursorKey { consumer: place.consumer, queue: place.queue };
         if self.has_own_place(key) {
-            return Ok(self.skipped_by_own_progress(place));
+            // Without a cursor at the source, the consumers have moved here.
+            return Ok(if last.is_cursor { self.skipped_by_own_progress(place) } else { 0 });
         }
         // The cursor itself can be further: a receive skips filtered and expired messages without a lease.
-        let copied = self.handovers.progress.get(&key).map(|row| row.next);
-        let Some(next) = copied.or_else(|| self.copied_start(key.consumer, key.queue, StartFrom::Last))
-        else {
-            return Ok(0);
-        };
+        let next = self.handovers.progress.get(&key).map_or(start, |row| row.next);
+        let (first, _) = self.queues.bounds(key.queue);
         let waiting = self.cursors.get(&key).map(|cursor| &cursor.unacked);
-        let unread = place.next.min(next)..next;
+        let unread = place.next.max(first).min(next)..next;
         let waiting_here = waiting.map_or(0, |it| it.range(unread.clone()).count());
         let mut skipped = unread.end - unread.start - waiting_here as u64;
         for offset in place.unacked.iter().copied().filter(|offset| *offset < next) {

@@ -219,18 +219,24 @@ fn a_business_key_has_the_same_queue_in_a_copy_with_other_broker_groups() {
 }
 
 #[test]
-fn warnings_of_repeats_make_room_for_a_loss() {
+fn warnings_make_room_for_a_loss() {
     use machine::handover::{Cause, LeftBehind};
     use machine::limits::LEFT_BEHIND_MAX;
 
+    let finished = |number| LeftBehind::new("orders", &format!("group-{number}"), Cause::FinishedGroup);
+    let repeats = LeftBehind::new("orders", "billing", Cause::Repeats(1));
+    let losses = [7, 8].map(|count| LeftBehind::new("invoices", "", Cause::Messages(count)));
+    let warnings: Vec<_> = [repeats].into_iter().chain((1..LEFT_BEHIND_MAX).map(finished)).collect();
     let mut meta = Meta::with_groups(&[1]);
     meta.act(mirror());
-    let repeats = |number| LeftBehind::new("orders", &format!("group-{number}"), Cause::Repeats(1));
-    let loss = LeftBehind::new("invoices", "", Cause::Messages(7));
-    for left_behind in [(0..LEFT_BEHIND_MAX).map(repeats).collect(), vec![loss.clone()]] {
-        let (name, copies) = ("dr".into(), Vec::new());
+    let promoted = |meta: &mut Meta, items: &[LeftBehind]| {
+        let (name, copies, left_behind) = ("dr".into(), Vec::new(), items.to_vec());
         meta.act(MetaAction::Mirror(MirrorAction::Promoted { name, copies, left_behind, compared: None }));
-    }
-    let expected: Vec<_> = (0..LEFT_BEHIND_MAX - 1).map(repeats).chain([loss]).collect();
-    assert_eq!(meta.machine.catalog().mirrors["dr"].left_behind, expected);
+        meta.machine.catalog().mirrors["dr"].left_behind.clone()
+    };
+    promoted(&mut meta, &warnings);
+    assert!(promoted(&mut meta, &losses) == warnings, "older replicas keep the first items");
+    meta.act(MetaAction::RaiseFeatureLevel(machine::features::FeatureLevel::LAST_PROGRESS));
+    let expected: Vec<_> = (1..LEFT_BEHIND_MAX - 1).map(finished).chain(losses.clone()).collect();
+    assert_eq!(promoted(&mut meta, &losses), expected);
 }

@@ -7,7 +7,7 @@ use machine::command::{
     Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_recall, encode_release_due,
     encode_take_over,
 };
-use machine::handover::{Followed, FollowedGroup, FollowedTopic, Lane, NO_COPIED_START, Taken};
+use machine::handover::{Followed, FollowedGroup, FollowedTopic, Lane, LastPlace, NO_COPIED_START, Taken};
 use machine::request::{NewConsumerGroup, Timer};
 
 use super::*;
@@ -207,20 +207,22 @@ fn messages_that_are_finished_only_at_the_source_are_counted() {
 fn messages_that_are_finished_only_in_a_sealed_copy_are_counted() {
     let mut target = Target::new();
     target.append(0, &[0, 1, 2, 3, 4, 5], 6);
-    let skipped = |target: &Target, next, unacked: &[u64]| {
+    let count = |target: &Target, is_cursor, next, unacked: &[u64]| {
         let unacked = unacked.to_vec();
         let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next, unacked, retried: Vec::new() };
-        target.0.machine.skipped_after_seal(&place).unwrap()
+        let last = LastPlace { place, is_cursor, start_here: machine::catalog::StartFrom::Last };
+        target.0.machine.skipped_after_seal(&last, 2).unwrap()
     };
-    assert_eq!(skipped(&target, 0, &[]), 0, "no progress is copied");
-    target.one(encode_mirror_start(CONSUMER, QUEUE, 2, None));
+    let skipped = |target: &Target, next, unacked: &[u64]| count(target, true, next, unacked);
     assert_eq!((skipped(&target, 2, &[]), skipped(&target, 0, &[])), (0, 2), "a reset before the start");
     target.one(place(4, &[2]));
     assert_eq!(skipped(&target, 4, &[2]), 0, "nothing has changed at the source");
     assert_eq!(skipped(&target, 6, &[5]), 0, "the source has read on");
     assert_eq!(skipped(&target, 0, &[]), 3, "0, 1 and 3");
     assert_eq!(skipped(&target, 6, &[2, 3, 5]), 1, "the source has read on after its reset");
+    assert_eq!(count(&target, false, 0, &[]), 3, "the source has deleted the subscription");
     assert_eq!(offsets(&target.receive()), [2, 4, 5]);
+    assert_eq!(count(&target, false, 0, &[]), 0, "the consumers have moved");
     assert_eq!((skipped(&target, 4, &[2]), skipped(&target, 0, &[])), (0, 3), "with its own progress");
 }
 

@@ -374,7 +374,9 @@ impl PromoteArgs {
                 .any(|it| it.state == "promoted" && it.missing != Some(0) && topics.contains(&it.topic))
         {
             let why = "the topics are promoted, but the source changed in the last moment";
-            return Err(Failure::Failed(why.to_owned()).advise("stop its clients, and read the rest there"));
+            return Err(Failure::Failed(why.to_owned()).advise(
+                "stop its clients, and do what each listed item says. Without a list, read the rest there",
+            ));
         }
         Ok(())
     }
