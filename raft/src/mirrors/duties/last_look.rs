@@ -10,6 +10,7 @@ use machine::features::FeatureLevel;
 use machine::handover::{Cause, HandoverQuery, LastPlace, LeftBehind};
 use machine::limits::MIRROR_PATTERNS_MAX;
 use machine::mirrors::{NewMirror, Original, matches};
+use machine::names::QueueKey;
 
 use super::cursors::Queues;
 use super::inventory::{Comparison, Promotion};
@@ -80,10 +81,7 @@ impl Promotion<'_> {
     }
 
     async fn add_differences(&self, queues: &Queues<'_>, found: &mut Differences) -> Result<(), String> {
-        let progress = queues.read(&[]).await?;
-        if progress.is_partial {
-            return Err("the source has not reported the last progress of consumer groups".to_owned());
-        }
+        let progress = read_whole(queues, &[]).await?;
         let mut known = Vec::new();
         let mut places = Vec::new();
         for cursor in &progress.cursors {
@@ -101,14 +99,23 @@ impl Promotion<'_> {
             found.repeated.add(cursor, count);
         }
         let restarts = restarts(queues, &progress).await?;
+        let lapsed = self.lapsed(queues).await?;
         let all = progress.cursors.iter().map(|it| (it, true)).chain(restarts.iter().map(|it| (it, false)));
-        let last = |(cursor, is_cursor)| Some((cursor, last_place(queues, &progress, cursor, is_cursor)?));
+        let last = |(cursor, is_cursor)| Some((cursor, last_place(queues, &lapsed, cursor, is_cursor)?));
         let (known, places): (Vec<_>, Vec<_>) = all.filter_map(last).unzip();
         let counts = mirrors.ask_each(queues.group, places, HandoverQuery::SkippedAfterSeal, self.deadline());
         for (cursor, count) in known.into_iter().zip(counts.await.map_err(sentence)?) {
             found.skipped.add(cursor, count);
         }
         Ok(())
+    }
+
+    /// The offsets below which the messages have expired or are deleted here. A source of an older version does not report its own.
+    async fn lapsed(&self, queues: &Queues<'_>) -> Result<BTreeMap<QueueKey, u64>, String> {
+        let asked: Vec<_> =
+            queues.queues.iter().map(|(key, it)| (*key, &self.catalog.topics[&it.topic])).collect();
+        let offsets = self.duties.mirrors().lapsed(queues.group, &asked, self.deadline());
+        Ok(asked.iter().map(|(key, _)| *key).zip(offsets.await.map_err(sentence)?).collect())
     }
 
     /// An item for each copy that lacks queues or a spread. It keeps its layout: a copy has no fences, so a spread here could reorder
@@ -142,6 +149,14 @@ impl Promotion<'_> {
     }
 }
 
+async fn read_whole(queues: &Queues<'_>, starts_of: &[String]) -> Result<SourceProgress, String> {
+    let progress = queues.read(starts_of).await?;
+    if progress.is_partial {
+        return Err("the source has not reported the last progress of consumer groups".to_owned());
+    }
+    Ok(progress)
+}
+
 /// The starts at the source of the consumer groups that have a cursor only here, as after the deletion of a subscription there.
 async fn restarts(queues: &Queues<'_>, progress: &SourceProgress) -> Result<Vec<SourceCursor>, String> {
     let only_here: BTreeSet<_> = queues.only_here(progress).await?.into_iter().collect();
@@ -151,22 +166,22 @@ async fn restarts(queues: &Queues<'_>, progress: &SourceProgress) -> Result<Vec<
     let ids: BTreeSet<_> = only_here.iter().map(|(consumer, _)| *consumer).collect();
     let groups = queues.catalog.consumers.values().filter(|group| ids.contains(&group.id));
     let names: Vec<String> = groups.map(|group| group.name.clone()).collect();
-    let mut starts = queues.read(&names).await?.starts;
+    let mut starts = read_whole(queues, &names).await?.starts;
     starts.retain(|start| {
         queues.here(std::slice::from_ref(start)).any(|(it, _)| only_here.contains(&(it.consumer, it.queue)))
     });
     Ok(starts)
 }
 
-/// Leaves out the messages that have lapsed at the source: no consumer would get them there, either.
+/// Leaves out the messages that have lapsed: a receive drops them without any change at the source.
 fn last_place(
     queues: &Queues<'_>,
-    progress: &SourceProgress,
+    lapsed: &BTreeMap<QueueKey, u64>,
     cursor: &SourceCursor,
     is_cursor: bool,
 ) -> Option<LastPlace> {
     let (mut place, _) = queues.here(std::slice::from_ref(cursor)).next()?;
-    let lapsed = progress.lapsed.get(&(cursor.topic.clone(), cursor.queue)).copied().unwrap_or(0);
+    let lapsed = lapsed.get(&place.queue).copied().unwrap_or(0);
     place.next = place.next.max(lapsed);
     place.unacked.retain(|offset| *offset >= lapsed || cursor.retried.binary_search(offset).is_ok());
     let catalog = queues.catalog;
