@@ -54,19 +54,20 @@ export function TextField(
   props: Control<string> & { type?: "text" | "password" | "search"; mono?: boolean; placeholder?: string; autocomplete?: string; list?: string[] },
 ): VNode {
   const listId = useId();
+  // A password has no suggestions.
+  const kind = props.type === "password" ? { type: props.type } : { type: props.type ?? "text", list: props.list ? listId : undefined };
   return (
     <Field {...props}>
       {(control) => (
         <>
           <input
             {...control}
-            type={props.type ?? "text"}
+            {...kind}
             class={props.mono ? "mono" : ""}
             value={props.value}
             placeholder={props.placeholder}
             autocomplete={props.autocomplete ?? "off"}
             spellcheck={false}
-            list={props.list ? listId : undefined}
             onInput={(event) => props.onChange(event.currentTarget.value)}
           />
           {props.list && <datalist id={listId}>{props.list.map((item) => <option key={item} value={item} />)}</datalist>}

@@ -52,7 +52,7 @@ export function Pager(props: { of: string; page: number; pages: number; onPage: 
 }
 
 /** Whether the content is wider than its box. Then the box must be focusable, to scroll it by keyboard. */
-export function useOverflows(box: RefObject<HTMLElement>): boolean {
+export function useOverflows(box: RefObject<HTMLElement | null>): boolean {
   const [overflows, set] = useState(false);
   useEffect(() => {
     const element = box.current;
