@@ -6,7 +6,7 @@
 # The second command uses an existing binary. It must be built on the Debian release of BASE, or on an older one. The stages are
 # ordered so that this command needs none of those that compile.
 ARG BASE=debian:bookworm-slim
-ARG BUILDER=rust:1-bookworm
+ARG BUILDER=rust:1.100-bookworm
 
 # Metadata, user and start command. No files yet.
 FROM scratch AS image

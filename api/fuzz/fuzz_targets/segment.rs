@@ -42,7 +42,7 @@ fuzz_target!(|data: &[u8]| {
 
     let files = disk.files();
     let mut changed = false;
-    for change in changes.chunks_exact(4).take(CHANGES_MAX) {
+    for change in changes.as_chunks::<4>().0.iter().take(CHANGES_MAX) {
         let (path, len) = &files[usize::from(change[0]) % files.len()];
         if *len > 0 && change[3] != 0 {
             let at = usize::from(u16::from_le_bytes([change[1], change[2]])) % len;

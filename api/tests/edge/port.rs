@@ -24,7 +24,7 @@ fn connector(server: &Server) -> TlsConnector {
     let cert = server.data.path().join("tls/self-signed.cert.pem");
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(cert).expect("the certificate")).expect("a root");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(credentials::crypto::provider());
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

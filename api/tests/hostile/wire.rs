@@ -134,7 +134,7 @@ impl Stingy {
             GOAWAY => return Err(io::ErrorKind::ConnectionAborted.into()),
             PING if flags & ACK == 0 => self.stream.write_all(&frame(PING, ACK, 0, &payload)).await?,
             SETTINGS if flags & ACK == 0 => {
-                for setting in payload.chunks_exact(6) {
+                for setting in payload.as_chunks::<6>().0 {
                     let value = u32::from_be_bytes(setting[2..].try_into().expect("four bytes"));
                     if setting[..2] == INITIAL_WINDOW_SIZE.to_be_bytes() {
                         self.initial = i64::from(value);

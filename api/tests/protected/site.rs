@@ -191,7 +191,7 @@ impl Site {
         let mut roots = RootCertStore::empty();
         let authority = CertificateDer::from_pem_file(self.machines.path("ca.pem"));
         roots.add(authority.expect("a certificate")).expect("a root");
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(credentials::crypto::provider()))
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_root_certificates(roots)

@@ -49,7 +49,7 @@ pub(crate) fn inject(cluster: &Arc<Inner>, fault: &Fault, nodes: &[usize]) -> In
     match try_inject(cluster, fault, &nodes) {
         Ok((id, effects)) => Injected::Installed(Guard {
             cluster: Arc::clone(cluster),
-            id: Some(id).filter(|_| !fault.is_one_shot()),
+            id: (!fault.is_one_shot()).then_some(id),
             fault: fault.clone(),
             nodes,
             effects,

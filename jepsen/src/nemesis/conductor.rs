@@ -8,7 +8,7 @@ use std::time::Duration;
 use chaos::{Fault, Guard, Injected, Target};
 use checkers::history::{Call, Fault as FaultLine, FaultStatus};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use super::operator::Notebook;

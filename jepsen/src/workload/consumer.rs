@@ -7,7 +7,7 @@ use checkers::history::{
     Call, ChangeInvisible, Delivery, Drained, Farewell, Lease, Place, Receive, Subscription,
 };
 use proto::admin;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::Instant;
 
 use super::{Arena, Process, pipeline};

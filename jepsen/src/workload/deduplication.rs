@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::consumer::acknowledge_all;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::consumer::Consumer;

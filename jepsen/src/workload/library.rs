@@ -14,7 +14,7 @@ use ::client::access::Headers;
 use ::client::{Builder, Failure, Job, Message, Outcome};
 use checkers::history::{Call, Subscription};
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::{Arena, Needs, Process, queue, short_lived, staff};

@@ -29,7 +29,7 @@ use checkers::Property;
 use checkers::history::Subscription;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use checkers::history::{Call, Kind, Lease, Send};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Arena, Process};
 use crate::client::{Ended, MessageIds, Outgoing, Sent};

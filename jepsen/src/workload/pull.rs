@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use checkers::history::{Call, GroupOffset, Pull, Pulled};
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::producer::send_plainly;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::consumer::Consumer;

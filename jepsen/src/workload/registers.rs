@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use checkers::history::{Call, FoundValue, KeyRead, Kind, Place, Send};
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::producer::Producer;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use checkers::history::{Call, End};
 use proto::admin::TopicType;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::consumer::acknowledge_all;

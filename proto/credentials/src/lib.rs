@@ -1,6 +1,7 @@
 //! Reads and checks the credentials of nodes and users: keys, certificates, secrets and signatures.
 
 pub mod certificate;
+pub mod crypto;
 mod limits;
 pub mod pem;
 pub mod secret;

@@ -91,7 +91,7 @@ async fn is_spoken_to(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> bool {
 fn client(authority: &Authority, directory: Option<&Path>) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(authority.0.der().clone()).expect("a certificate");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(credentials::crypto::provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

@@ -85,7 +85,7 @@ impl PackedId {
             _ => None,
         };
         let mut bytes = [0; ID_BYTES];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
             *byte = value(pair[0])? << 4 | value(pair[1])?;
         }
         Some(PackedId { bytes, has_version })

@@ -57,7 +57,7 @@ impl ClientTls {
                  SSL_CERT_FILE, or name a file with --tls-ca"
             ));
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(credentials::crypto::provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
         let verifier: Arc<WebPkiServerVerifier> = verifier.map_err(|error| error.to_string())?;
         ClientTls::of(verifier, own)
@@ -76,7 +76,7 @@ impl ClientTls {
     fn of(trust: Arc<dyn ServerCertVerifier>, own: Option<(&Path, &Path)>) -> Result<ClientTls, String> {
         let own = own.map(|(certificate, key)| certified_key(certificate, key));
         let own = own.transpose().map_err(|error| format!("cannot use {error}"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(credentials::crypto::provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
@@ -134,7 +134,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 /// Whether a server speaks TLS. No certificate is trusted, so the handshake ends when the server has shown its own.
 pub(crate) async fn is_spoken_at(uri: &Uri) -> bool {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(credentials::crypto::provider());
     let Ok(config) = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()
     else {
         return false;

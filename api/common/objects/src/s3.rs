@@ -67,7 +67,7 @@ impl Clients {
         prefix: Path,
     ) -> object_store::Result<Clients> {
         // The client's TLS uses the crypto provider of the process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = credentials::crypto::provider().install_default();
         // Not every server can delete several objects at once, and that is how the client deletes one.
         let reads = reads.with_disable_bulk_delete(true).build()?;
         let writes = with_checksum(writes).with_credentials(Arc::clone(reads.credentials())).build()?;

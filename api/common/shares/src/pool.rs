@@ -148,7 +148,7 @@ impl Pool {
 
 /// Adds an amount if the sum stays within the limit.
 fn add(count: &AtomicUsize, amount: usize, bound: usize) -> bool {
-    count.fetch_update(SeqCst, SeqCst, |held| held.checked_add(amount).filter(|sum| *sum <= bound)).is_ok()
+    count.try_update(SeqCst, SeqCst, |held| held.checked_add(amount).filter(|sum| *sum <= bound)).is_ok()
 }
 
 /// The place of a task in the line of its address. The next task gets its turn when this is dropped.

@@ -44,7 +44,7 @@ fn read(text: &[u8], bytes: &mut [u8]) -> bool {
     }
     // The values of digits are below 16. Looking at all of them together, once, saves a branch for each.
     let mut seen = 0;
-    for (pair, byte) in text.chunks_exact(2).zip(bytes) {
+    for (pair, byte) in text.as_chunks::<2>().0.iter().zip(bytes) {
         let (high, low) = (VALUES[usize::from(pair[0])], VALUES[usize::from(pair[1])]);
         seen |= high | low;
         *byte = (high << 4) | (low & 15);

@@ -65,7 +65,7 @@ impl PortTls {
     /// # Errors
     /// When no version of TLS is supported.
     pub fn acceptor(&self, protocols: &[&[u8]]) -> Result<TlsAcceptor, EdgeError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(credentials::crypto::provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| failure(&self.cert, error))?;
@@ -304,13 +304,12 @@ mod tests {
             let options = TlsOptions { client_authority: Some(authority.clone()), ..options(data.path()) };
             let tls = PortTls::read(&options).unwrap();
             let own = SingleCertAndKey::from(certified_key(&cert, &key).unwrap());
-            let config =
-                ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                    .with_protocol_versions(&[version])
-                    .unwrap()
-                    .dangerous()
-                    .with_custom_certificate_verifier(Trust::read(&cert).unwrap())
-                    .with_client_cert_resolver(Arc::new(own));
+            let config = ClientConfig::builder_with_provider(Arc::new(credentials::crypto::provider()))
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .dangerous()
+                .with_custom_certificate_verifier(Trust::read(&cert).unwrap())
+                .with_client_cert_resolver(Arc::new(own));
             let (server, client) = (tls.acceptor(&[]).unwrap(), TlsConnector::from(Arc::new(config)));
             assert!(is_accepted(&server, &client).await, "{version:?}");
             let other = rcgen::generate_simple_self_signed(["x".to_owned()]).unwrap();

@@ -60,7 +60,7 @@ fn quoted<'t>(quote: u8, text: &'t [u8], json: &mut Vec<u8>) -> &'t [u8] {
             }
             b'\\' => match bytes.next() {
                 Some(b'\'') => json.push(b'\''),
-                escaped => json.extend([b'\\'].iter().chain(escaped)),
+                escaped => json.extend(b"\\".iter().chain(escaped)),
             },
             b'"' | ..b' ' => json.extend(format!("\\u{byte:04x}").bytes()),
             _ => json.push(byte),

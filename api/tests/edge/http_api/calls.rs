@@ -376,7 +376,7 @@ async fn clients_lags_and_rates_are_those_of_the_whole_cluster() {
     let traffic = eventually(|| async {
         let told = port.get("/traffic").await;
         let nodes = told["nodes"].as_array().unwrap().len();
-        Some(told).filter(|_| nodes == 3)
+        (nodes == 3).then_some(told)
     })
     .await;
     assert!(traffic["nodes"][0]["now"]["messages_in_per_s"].is_number());

@@ -36,7 +36,7 @@ async fn a_topic_and_a_consumer_group_have_a_history() {
         state.history.record(&server.node, &state.counts, unix_ms).await;
         let samples = port.get("/history?group=billing&topic=orders").await["samples"].clone();
         let lag = samples.as_array().unwrap().last().map(|newest| newest["lag"].clone());
-        Some(samples).filter(|_| lag == Some(json!(3)))
+        (lag == Some(json!(3))).then_some(samples)
     })
     .await;
     let sum = |name: &str| -> f64 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use chaos::Fault;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::{Instant, sleep};
 
 use super::{Action, Operator, Setback};

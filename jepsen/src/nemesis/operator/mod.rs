@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use anyhow::bail;
 use chaos::Target;
 use checkers::history::{Fault as FaultLine, FaultStatus};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -52,7 +51,7 @@ impl Trust {
                 .add(certificate.clone())
                 .map_err(|error| format!("certificate {number} in it cannot be read: {error}"))?;
         }
-        let (roots, provider) = (Arc::new(roots), Arc::new(default_provider()));
+        let (roots, provider) = (Arc::new(roots), Arc::new(crate::crypto::provider()));
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
         let clients = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
         Ok(Arc::new(Trust {

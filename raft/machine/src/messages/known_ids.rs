@@ -32,7 +32,7 @@ struct Block {
     /// locations are freed together.
     located: u64,
     /// The locations, in the order of the ids. An id that has no neighbours needs no memory beyond the map's.
-    locations: SmallVec<[Location; 1]>,
+    locations: SmallVec<Location, 1>,
 }
 
 impl Block {
@@ -48,7 +48,7 @@ impl Block {
         }
         let (mut located, known) = (self.located, self.known);
         self.locations.retain(|_| {
-            let bit = located & located.wrapping_neg();
+            let bit = located.isolate_lowest_one();
             located ^= bit;
             known & bit != 0
         });

@@ -33,7 +33,7 @@ pub(crate) fn confine(topic: &mut Topic, catalog: &Catalog) {
         [] if catalog.groups.contains(&RaftGroupId(number)) => Some(RaftGroupId(number)),
         // Topics that are together at the source are together here.
         [] => catalog.groups.get(number as usize % catalog.groups.len().max(1)).copied(),
-        [first, ..] => Some(first).filter(|_| topic.queues[..placed].iter().all(|other| *other == first)),
+        [first, ..] => topic.queues[..placed].iter().all(|other| *other == first).then_some(first),
     };
     if let Some(group) = group {
         topic.queues[placed..].fill(group);

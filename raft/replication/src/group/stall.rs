@@ -55,7 +55,7 @@ impl Stall {
     pub fn follow(&self, leader: NodeId) {
         let follows = |current: u64| (current != 0).then_some(leader.0);
         // If the stall has ended meanwhile, the leader comes from Raft again.
-        let _ = self.successor.fetch_update(Ordering::AcqRel, Ordering::Acquire, follows);
+        let _ = self.successor.try_update(Ordering::AcqRel, Ordering::Acquire, follows);
     }
 
     /// Ends the stall: the disk works again.

@@ -270,7 +270,7 @@ impl PeerWatch {
         let begun = Instant::now();
         let addresses = platform::resolve(&info.peer).await;
         if addresses.is_empty() {
-            return std::future::pending().await;
+            std::future::pending::<()>().await;
         }
         let knock = || {
             let connections =

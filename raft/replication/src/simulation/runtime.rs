@@ -5,8 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
-use openraft_rand::SeedableRng;
-use openraft_rand::rngs::StdRng;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
 
 use crate::simulation::world;
 

@@ -25,7 +25,6 @@ use std::time::{Instant, SystemTime};
 
 use credentials::pem::{PemError, Trust, certified_key};
 use rustls::client::{Resumption, verify_server_name};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::sign::SingleCertAndKey;
@@ -207,7 +206,7 @@ impl Current {
             tracing::error!(%file, %error, "peers with this node's authority refuse its certificate: replace peer.tls_cert");
         }
         let own = Arc::new(SingleCertAndKey::from(own));
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(credentials::crypto::provider());
         let unusable = |error: rustls::Error| wrong(&files.certificate, error);
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])

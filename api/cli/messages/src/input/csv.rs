@@ -8,7 +8,7 @@ use super::lines::{Lines, text};
 use super::{InputArgs, Problem};
 use crate::limits::{COLUMNS_MAX, LINE_BYTES_MAX};
 
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 const QUOTES: &str = "put the value in quotes, and write each quote inside it twice";
 const HEADER: &str = "If the names of the columns are in a later line, give --header-line";
 

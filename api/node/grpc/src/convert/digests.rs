@@ -22,7 +22,7 @@ type Key = (QueueKey, QueueOffset, [u8; HEADER_BYTES]);
 pub fn checksum(body: &[u8]) -> Checksum {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let mut digits = Checksum::default();
-    for (byte, pair) in Md5::digest(body).into_iter().zip(digits.chunks_exact_mut(2)) {
+    for (byte, pair) in Md5::digest(body).into_iter().zip(digits.as_chunks_mut::<2>().0) {
         pair.copy_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
     }
     digits

@@ -250,7 +250,7 @@ impl RocketMq {
         };
         let requests = queues.iter().flat_map(bounds).collect();
         let answers = self.connections.ask(broker, requests).await?;
-        answers.chunks_exact(2).zip(queues).try_fold(0u64, |sum, (bounds, (_, next))| {
+        answers.as_chunks::<2>().0.iter().zip(queues).try_fold(0u64, |sum, (bounds, (_, next))| {
             Ok(sum.saturating_add(offset(&bounds[1])?.saturating_sub(offset(&bounds[0])?.max(*next))))
         })
     }

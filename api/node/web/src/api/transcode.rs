@@ -176,7 +176,6 @@ pub fn json_of(of: MessageDescriptor, encoded: &[u8]) -> anyhow::Result<Vec<u8>>
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
     use proto::admin::{ListDeadLettersRequest, QueryMessagesRequest, TopicResponse, UpdateTopicRequest};
 
     use super::*;

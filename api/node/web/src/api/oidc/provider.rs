@@ -69,14 +69,18 @@ impl Provider {
             Url::parse(&options.issuer).map_err(|error| format!("oidc.issuer is no URL: {error}"))?;
         options.client_secret.as_deref().map(read_secret).transpose()?;
         // This fails only if it is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = credentials::crypto::provider().install_default();
         // A redirect could lead the client's secret to another host.
         let builder = Client::builder().redirect(Policy::none()).user_agent("ledgermq");
         let builder = if is_loopback(&issuer) { builder.no_proxy() } else { builder };
         let builder = match &options.authority {
             Some(file) => {
                 let trust = Trust::read(file).map_err(|error| format!("oidc.authority: {error}"))?;
-                let tls = rustls::ClientConfig::builder().dangerous().with_custom_certificate_verifier(trust);
+                let tls = rustls::ClientConfig::builder_with_provider(credentials::crypto::provider().into())
+                    .with_safe_default_protocol_versions()
+                    .map_err(|error| format!("oidc.authority: {error}"))?
+                    .dangerous()
+                    .with_custom_certificate_verifier(trust);
                 builder.tls_backend_preconfigured(tls.with_no_client_auth())
             }
             // Without TLS the machine needs no authorities.
