@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the tools for building and testing the console: Node.js, Chromium from Debian, the packages of api/console, and
+# Installs the tools for building and testing the console: Chromium from Debian, the packages of api/console, and
 # Schemathesis in its own directory. Prints nothing, and needs no network, if all are there.
 # Building only the broker needs none of them.
 set -euo pipefail
@@ -7,9 +7,9 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 tools=${CARGO_TARGET_DIR:-$here/../../target}/console-tools
 
+"$here/interop-languages.sh" node
+
 missing=()
-command -v node >/dev/null || missing+=(nodejs)
-command -v npm >/dev/null || missing+=(npm)
 command -v chromium-headless-shell >/dev/null || missing+=(chromium-headless-shell)
 # The test of the sign-in makes a certificate for its identity provider.
 command -v openssl >/dev/null || missing+=(openssl)

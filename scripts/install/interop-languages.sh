@@ -1,11 +1,22 @@
 #!/usr/bin/env bash
-# Installs the languages of the official clients, if they are missing: interop-languages.sh [python|node|java|go]...
-# Without arguments it installs all. Go is installed in ${LEDGERMQ_CACHE:-~/.cache/ledgermq}/go, the others with apt.
+# Checks the languages of the clients, by default all: interop-languages.sh [python|node|java|go]...
+# A missing Go is installed in ${LEDGERMQ_CACHE:-~/.cache/ledgermq}/go. Debian 12 has no new enough version of the others.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 own_go=${LEDGERMQ_CACHE:-$HOME/.cache/ledgermq}/go
-go_version=1.25.0
+go_version=1.27.0
+
+# require NAME VERSION COMMAND...: fails unless the command prints this version, or a later one.
+require() {
+  local name=$1 wanted=$2 found
+  shift 2
+  found=$({ "$@" 2>/dev/null || true; } | sed -nE '1s/^[^0-9]*([0-9.]+).*/\1/p')
+  if ! printf '%s\n' "$wanted" "${found:-0}" | sort --check=quiet --version-sort; then
+    echo "This check needs $name $wanted or newer, and \"$*\" shows ${found:-none}. Install it, and put it first in the PATH." >&2
+    exit 1
+  fi
+}
 
 has_new_go() {
   local found
@@ -30,17 +41,16 @@ install_go() {
 }
 
 [ $# -gt 0 ] || set -- python node java go
-missing=()
 for language; do
   case $language in
-  python) python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv) ;;
-  node)
-    command -v node >/dev/null || missing+=(nodejs)
-    command -v npm >/dev/null || missing+=(npm)
+  python)
+    require Python 3.15 python3 --version
+    python3 -c 'import ensurepip' 2>/dev/null || "$here/apt.sh" "for the official clients" python3-venv
     ;;
+  node) require Node.js 26 node --version ;;
   java)
-    command -v javac >/dev/null || missing+=(default-jdk-headless)
-    command -v mvn >/dev/null || missing+=(maven)
+    require "a JDK" 25 javac -version
+    require Maven 3.10 mvn --batch-mode --version
     ;;
   go) has_new_go || install_go ;;
   *)
@@ -49,7 +59,3 @@ for language; do
     ;;
   esac
 done
-
-if [ ${#missing[@]} -gt 0 ]; then
-  "$here/apt.sh" "for the official clients" "${missing[@]}"
-fi

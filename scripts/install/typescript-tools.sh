@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs Node.js, and the compiler and the linter of the package for TypeScript. Needs no network if all are there.
+# Installs the compiler and the linter of the package for TypeScript. Needs no network if all are there.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)

@@ -3,7 +3,7 @@
 
     scripts/measure/push_drain.py --binary OLDER --binary target/release/ledgermq
 
-Each binary gets three local nodes of its own, one binary after the other. The listener does no work. It needs Java 17 and Maven.
+Each binary gets three local nodes of its own, one binary after the other. The listener does no work. It needs Java 25 and Maven.
 """
 
 import argparse

@@ -6,10 +6,10 @@
   <artifactId>interop-spring</artifactId>
   <version>0</version>
   <properties>
-    <maven.compiler.release>11</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <starter.version>2.3.5</starter.version>
-    <spring-boot.version>2.7.18</spring-boot.version>
+    <starter.version>2.3.6</starter.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -39,12 +39,12 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
+        <version>3.16.0</version>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <phase>process-classes</phase>

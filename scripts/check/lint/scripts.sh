@@ -22,7 +22,7 @@ files() {
 
 files '*.sh' | xargs "$tools/bin/shellcheck"
 # E402 wants all imports first, but scripts extend their path before some of them.
-files '*.py' | xargs "$tools/bin/ruff" check --no-cache --quiet --target-version py311 --line-length 140 --select E,F,W,B --ignore E402
+files '*.py' | xargs "$tools/bin/ruff" check --no-cache --quiet --target-version py315 --line-length 140 --select E,F,W,B --ignore E402
 
 # Directories have modules of the same name. A script imports its neighbours first, then those that it adds to its path.
 sources=$(files '*.py' | grep --invert-match '/test_[^/]*$')

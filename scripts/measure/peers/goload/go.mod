@@ -1,3 +1,3 @@
 module ledgermq/peers/goload
 
-go 1.26.0
+go 1.27

@@ -1,6 +1,6 @@
 module ledgermq/peers/rabbitmq/load
 
-go 1.26.0
+go 1.27
 
 require (
 	github.com/rabbitmq/amqp091-go v1.17.0
