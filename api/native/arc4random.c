@@ -1,5 +1,5 @@
-/* The C++ library's source of random numbers. glibc has this function since 2.36 only. Releases contain a C++ library that calls
-   it, and must run with glibc 2.34. */
+/* The C++ library's source of random numbers. glibc has this function since 2.36 only. The binary contains a C++ library that calls
+   it, and a release must run with glibc 2.34. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <unistd.h>

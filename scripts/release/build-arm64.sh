@@ -17,7 +17,7 @@ command -v "$TOOLS-g++" > /dev/null || scripts/install/apt.sh "to compile for ar
 [ -d "$(rustc --print target-libdir --target "$TARGET")" ] || rustup target add "$TARGET" >&2 ||
   { echo "Rust has no library for arm64: install Rust with rustup, and run \`rustup target add $TARGET\`" >&2 && exit 1; }
 
-# The linker looks here first, so the binary contains the C++ library, as in build.sh.
+# The linker looks here first, so the binary contains the C++ library.
 mkdir -p "$work/lib"
 ln -sf "$("$TOOLS-g++" -print-file-name=libstdc++.a)" "$work/lib/"
 # A caller's values would name a library for this machine.

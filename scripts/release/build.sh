@@ -19,13 +19,9 @@ step() {
 
 command -v python3 >/dev/null || scripts/install/apt.sh "to make a release" python3 >&2
 
-# The linker looks here first. A release contains the C++ library: other distributions have older versions, minimal ones none.
-mkdir -p "$work/lib"
-ln -sf "$(c++ -print-file-name=libstdc++.a)" "$work/lib/"
-
 # build FLAG. With --target the flag does not apply to build scripts and macros, so all builds share those.
 build() {
-  RUSTFLAGS="${RUSTFLAGS:-} -Lnative=$work/lib $1" \
+  RUSTFLAGS="${RUSTFLAGS:-} $1" \
     "$cargo" build --profile dist --locked --package ledgermq --bin ledgermq --target "$host" --target-dir "$work" >&2
 }
 binary=$work/$host/dist/ledgermq
