@@ -22,7 +22,8 @@ def of_host(alternative_names: str) -> list[str]:
 
 class Authority:
     def __init__(self, stem: pathlib.Path) -> None:
-        self.certificate, self.key = create(stem, f"/CN={stem.name}")
+        # Python refuses an authority without a key usage.
+        self.certificate, self.key = create(stem, f"/CN={stem.name}", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
 
     def issue(self, name: str, alternative_names: str, organization: str = "bench",
               usages: str = FOR_BOTH) -> tuple[pathlib.Path, pathlib.Path]:
