@@ -21,13 +21,14 @@ POLL_SECONDS = 0.02
 
 class Cluster(launcher.Cluster):
     """With `protection` it has access control, TLS and peer certificates. Then it refuses plaintext, unless `plaintext` allows that
-    for a client without TLS."""
+    for a client without TLS. With `by_name`, a cluster that refuses plaintext has DNS names instead of IP addresses."""
 
-    def __init__(self, binary, data, base_port, slow, access=False, protection=None, plaintext=False):
+    def __init__(self, binary, data, base_port, slow, access=False, protection=None, plaintext=False, by_name=False):
         super().__init__(binary, data, base_port, slow, access)
         self.access = access or protection is not None
         self.protection = protection
         self.tls_only = protection is not None and not plaintext
+        self.by_name = by_name
         if protection:
             self.environment.update(protection.environment)
         if self.tls_only:
@@ -40,9 +41,16 @@ class Cluster(launcher.Cluster):
         self.start_detached(nodes, *flags, environment=dict.fromkeys(TLS_ONLY, "false"))
         if self.tls_only:
             self.stop()
+            if self.by_name:
+                self._advertise_names()
             for number in range(1, nodes + 1):
                 self.restart({"name": f"node{number}"})
         return self.settle(60)
+
+    def _advertise_names(self) -> None:
+        for file in self.data.glob("node*/node.toml"):
+            file.write_text(file.read_text(encoding="utf-8").replace('\ngrpc = "127.0.0.1:', '\ngrpc = "localhost:'), encoding="utf-8")
+        self.endpoint = f"localhost:{self.base_port}"
 
     def create_topic(self, name, kind):
         self.run("topic", "create", name, "--type", kind, "--endpoint", self.endpoint)

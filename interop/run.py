@@ -277,7 +277,8 @@ def main():
         print(f"{binary} does not exist: run `make build` first", file=sys.stderr)
         return 2
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-interop-"))
-    first = Cluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work))
+    # The Node.js client cannot use TLS with an IP address.
+    first = Cluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work), by_name=True)
     clusters = [first]
     failures = ["not run to its end"]
     try:
