@@ -134,7 +134,8 @@ def main():
         return 2
     language = next(language for language in clients.LANGUAGES if language.name == options.language)
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-zones-"))
-    cluster = ZonedCluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work))
+    cluster = ZonedCluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work),
+                           by_name=options.language == "node")
     held = False
     try:
         say(f"preparing the official {language.name} client")
