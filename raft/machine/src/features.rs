@@ -151,6 +151,8 @@ impl FeatureLevel {
     pub const MARKED_PLACE: FeatureLevel = FeatureLevel(12);
     /// `meta` refuses the removal of a node that can have got a vote meanwhile ([`crate::MetaAction::RemoveClearedNode`]).
     pub const CHECKED_REMOVALS: FeatureLevel = FeatureLevel(12);
+    /// `meta` counts the nodes of a placement when it adds one ([`crate::MetaAction::GrowPlacement`]).
+    pub const COUNTED_PLACEMENTS: FeatureLevel = FeatureLevel(12);
     /// A mirror forgets the copies that have outlived their topics ([`crate::MirrorAction::Forget`]).
     pub const FORGOTTEN_COPIES: FeatureLevel = FeatureLevel(12);
     /// At their limit, the [`crate::settings::GroupSettings::pop_topics`] lose the names without a topic.

@@ -78,7 +78,7 @@ pub use messages::view::{QueueView, Trimmed};
 pub use meta::access::AccessAction;
 pub use meta::give_up::Successor;
 pub use meta::machine::{MetaAction, MetaCommand, MetaMachine};
-pub use meta::nodes::PlacementVersion;
+pub use meta::nodes::{PlacementVersion, full_placement};
 pub use meta::spread_steps::SpreadAction;
 pub use mirrors::catalog::MirrorAction;
 pub use mirrors::handover;

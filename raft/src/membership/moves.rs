@@ -12,10 +12,11 @@
 //!
 //! A broker group with fewer than three replicas grows by the first steps of a move: see [`Membership::prepare_voter`].
 
-use machine::MetaAction;
 use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
+use machine::{MetaAction, full_placement};
 use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
@@ -119,9 +120,8 @@ impl Membership {
             if !self.answers(to, until()).await {
                 return Err(invalid(errors::node_no_answer(to)));
             }
-            if let Some(progress) =
-                self.add_replica(&status, group, to, placement.contains(&to), deadline).await?
-            {
+            let grows_to = (!placement.contains(&to)).then_some(placement.len() + 1);
+            if let Some(progress) = self.add_replica(&status, group, to, grows_to, deadline).await? {
                 return Ok(progress);
             }
             let runs = status.nodes.iter().any(|node| node.info.id == from && node.alive);
@@ -152,23 +152,35 @@ impl Membership {
         })
     }
 
-    /// Gives a node a replica of a placed broker group. Returns its progress, or `None` if it can get a vote now.
+    /// Gives a node a replica of a placed broker group. Returns its progress, or `None` if it can get a vote now. `grows_to`: the
+    /// most nodes that the placement may have with this one, if this one is not placed yet.
     async fn add_replica(
         &self,
         status: &ClusterStatus,
         group: RaftGroupId,
         node: NodeId,
-        is_placed: bool,
+        grows_to: Option<usize>,
         deadline: Instant,
     ) -> Result<Option<Move>, RequestError> {
         let until = || deadline.min(Instant::now() + STEP_WITHIN);
         let place = MetaAction::Place { group, node, placed: true };
-        if !is_placed {
+        if let Some(nodes_max) = grows_to {
             self.check_space(status, |id| usize::from(id == node && !status.has_data(node, group)))?;
             if !may_grow(status, group) {
                 self.until_may_grow(group, until()).await?;
             }
-            self.router.change(place.clone(), until()).await.and_then(done)?;
+            // Only `meta` sees commands that run at the same time, so it must do the counting.
+            let grow = match self.router.knows(FeatureLevel::COUNTED_PLACEMENTS) {
+                true => MetaAction::GrowPlacement { group, node, nodes_max },
+                false => place.clone(),
+            };
+            match self.router.change(grow, until()).await.and_then(done) {
+                // The repeat of the call sees the other replica, and answers as if it had begun later.
+                Err(RequestError::Rejected(why)) if why == full_placement() => {
+                    return Ok(Some(Move::default()));
+                }
+                grown => grown?,
+            }
         }
         self.change_replica(group, node, true, until()).await?;
         if let Some(progress) = status_of(status, group).and_then(|known| progress_before_vote(known, node)) {
@@ -218,7 +230,8 @@ impl Membership {
         if !self.answers(node, until()).await {
             return if is_placed { Ok(None) } else { Err(invalid(errors::node_no_answer(node))) };
         }
-        let Some(progress) = self.add_replica(&status, group, node, is_placed, deadline).await? else {
+        let grows_to = (!is_placed).then_some(GROWS_TO);
+        let Some(progress) = self.add_replica(&status, group, node, grows_to, deadline).await? else {
             return Ok(None);
         };
         sleep(ASK_AGAIN_AFTER).await;

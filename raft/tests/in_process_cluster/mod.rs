@@ -5,6 +5,7 @@ mod joining;
 mod leaders;
 mod lost_seeds;
 mod messages;
+mod placements;
 mod polls;
 mod reads;
 mod riding;

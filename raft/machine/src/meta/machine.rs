@@ -168,6 +168,16 @@ pub enum MetaAction {
         #[serde(rename = "holds")]
         placed: bool,
     },
+    /// Adds a node to the placement of a broker group, unless other commands have filled it. Needs
+    /// [`FeatureLevel::COUNTED_PLACEMENTS`].
+    GrowPlacement {
+        /// The broker group.
+        group: RaftGroupId,
+        /// The node.
+        node: NodeId,
+        /// The most nodes that the placement may have afterwards.
+        nodes_max: usize,
+    },
     /// Gives up a lost broker group with all that it stores. Its successor gets its queues, empty.
     GiveUpGroup {
         /// The broker group.
@@ -365,6 +375,9 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::RemoveClearedNode { node, seen } => self.remove_cleared_node(node, seen),
             MetaAction::AddGroups { count, founders, placed } => self.add_groups(count, founders, placed),
             MetaAction::Place { group, node, placed } => self.place(group, node, placed),
+            MetaAction::GrowPlacement { group, node, nodes_max } => {
+                self.grow_placement(group, node, nodes_max)
+            }
             MetaAction::GiveUpGroup { group, successor } => self.give_up_group(group, successor),
             MetaAction::Avoiding { groups, action } => {
                 self.avoided = groups;

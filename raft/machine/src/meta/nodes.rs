@@ -35,6 +35,11 @@ impl PlacementVersion {
     }
 }
 
+/// The rejection of a [`crate::MetaAction::GrowPlacement`] that comes too late. The caller decides again, with the new placement.
+pub fn full_placement() -> Rejection {
+    Rejection::Invalid("another replica was placed meanwhile".into())
+}
+
 impl<T: TableStore> MetaMachine<T> {
     /// Stores the name and addresses of a node.
     pub(crate) fn register_node(&mut self, node: NodeInfo) -> Result<Outcome, Rejection> {
@@ -108,6 +113,20 @@ impl<T: TableStore> MetaMachine<T> {
             self.counters.placement_version = version;
             self.change().placement_version = version;
         }
+    }
+
+    /// See [`crate::MetaAction::GrowPlacement`].
+    pub(crate) fn grow_placement(
+        &mut self,
+        group: RaftGroupId,
+        node: NodeId,
+        nodes_max: usize,
+    ) -> Result<Outcome, Rejection> {
+        let placement = self.catalog.placements.get(&group);
+        if placement.is_some_and(|nodes| !nodes.contains(&node) && nodes.len() >= nodes_max) {
+            return Err(full_placement());
+        }
+        self.place(group, node, true)
     }
 
     /// Changes the placement of a broker group. The node itself creates or deletes its replica.

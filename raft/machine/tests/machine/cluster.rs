@@ -9,7 +9,7 @@ use machine::outcome::Outcome;
 use machine::request::{NewConsumerGroup, NewTopic};
 use machine::rules::keeping::{self, SubscriptionNote, Subscriptions};
 use machine::settings::TopicSettings;
-use machine::{MetaAction, PlacementVersion};
+use machine::{MetaAction, PlacementVersion, full_placement};
 
 use crate::metadata::Meta;
 
@@ -135,6 +135,20 @@ fn a_node_that_can_have_got_a_vote_meanwhile_is_not_removed() {
     assert_eq!(meta.act(place(false)), Outcome::Done);
     assert_eq!(meta.act(current), Outcome::Done);
     assert!(matches!(meta.act(place(true)), Outcome::Rejected(_)), "a move continues to a removed node");
+}
+
+#[test]
+fn a_placement_grows_only_to_the_size_that_its_command_allows() {
+    let mut meta = placed_at(FeatureLevel::COUNTED_PLACEMENTS);
+    assert_eq!(meta.act(MetaAction::RegisterNode(node(5))), Outcome::Done);
+    let grow = |node| MetaAction::GrowPlacement { group: RaftGroupId(2), node: NodeId(node), nodes_max: 4 };
+    let before = meta.machine.catalog().placement_version;
+    assert_eq!(meta.act(grow(2)), Outcome::Done);
+    assert_ne!(meta.machine.catalog().placement_version, before, "a removal would miss the new replica");
+    assert_eq!(meta.act(grow(5)), Outcome::Rejected(full_placement()));
+    assert_eq!(meta.act(grow(2)), Outcome::Done, "it may be repeated");
+    assert_eq!(meta.machine.catalog().placements[&RaftGroupId(2)], [1, 2, 3, 4].map(NodeId).into());
+    meta.reopened();
 }
 
 #[test]
