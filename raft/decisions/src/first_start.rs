@@ -44,6 +44,8 @@ pub struct Reply {
     pub founders: Vec<NodeInfo>,
     /// In a restored cluster: the nodes of the cluster that was backed up.
     pub original: Vec<NodeId>,
+    /// The highest feature level that all founders could read, or before the founding that of this node. 0: unknown.
+    pub founders_level: u32,
 }
 
 impl Reply {
@@ -59,6 +61,7 @@ impl Reply {
             broker_groups: 0,
             founders,
             original: Vec::new(),
+            founders_level: 0,
         }
     }
 }

@@ -59,6 +59,9 @@ pub(crate) struct Identity {
     /// The incarnations of the founders that `meta` does not list yet. They may not have their tickets yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unregistered: Vec<u64>,
+    /// The highest feature level that all founders could read at the founding. `None` if one of them did not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founders_level: Option<FeatureLevel>,
     /// The Raft groups that this node may found, with their first voters: see [`crate::membership::replica_start`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tickets: BTreeMap<RaftGroupId, Vec<NodeId>>,
@@ -126,6 +129,7 @@ impl Identity {
             unfounded: false,
             recovering: false,
             unregistered: Vec::new(),
+            founders_level: None,
             tickets: BTreeMap::new(),
             joined: assigned.founder,
             removed: false,

@@ -16,8 +16,7 @@ use crate::latest::{Latest, TakeLatest};
 use crate::membership::Membership;
 use crate::membership::leadership::HEARD_OF_WITHIN;
 
-/// The first leader waits this long for the answers of all nodes. Without them the cluster starts at the lowest
-/// feature level.
+/// The first leader waits this long for all nodes to name their feature levels.
 const FOUNDERS_WAIT: Duration = HEARD_OF_WITHIN;
 /// Interval of the checks whether `meta` knows this node.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -56,8 +55,7 @@ impl Membership {
                 true => Some(MetaAction::RegisterNode(own)),
                 false if self.leads_meta() => {
                     let since: Instant = *leads_since.get_or_insert_with(Instant::now);
-                    let is_due =
-                        self.begin_at_newest_level(deadline).await || since.elapsed() >= FOUNDERS_WAIT;
+                    let is_due = self.begin_at_newest_level(since.elapsed() >= FOUNDERS_WAIT, deadline).await;
                     if is_due {
                         self.create_cluster_id(deadline).await;
                     }

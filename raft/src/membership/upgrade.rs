@@ -42,7 +42,7 @@ impl Membership {
     ) -> Reply<'_, FeatureLevel> {
         Box::pin(async move {
             let now = self.router.catalog.latest().feature_level;
-            let to = match (to, self.read_by_all(to).await) {
+            let to = match (to, self.read_by_all(to, None).await) {
                 (_, Err(why)) => return Err(invalid(why.into())),
                 (to, Ok(all)) => to.unwrap_or(all.max(now)),
             };
@@ -127,13 +127,22 @@ impl Membership {
         }
     }
 
-    /// The highest level that all nodes can read, or the reason why it cannot be `wanted`.
-    async fn read_by_all(&self, wanted: Option<FeatureLevel>) -> Result<FeatureLevel, String> {
+    /// The highest level that all nodes can read, or the reason why it cannot be `wanted`. `of_silent`: the level of nodes that do
+    /// not answer, if it is known.
+    async fn read_by_all(
+        &self,
+        wanted: Option<FeatureLevel>,
+        of_silent: Option<FeatureLevel>,
+    ) -> Result<FeatureLevel, String> {
         let status = self.reports.status().await;
         let mut all = self.reads_up_to;
         for node in &status.nodes {
             let (id, name) = (node.info.id, &node.info.name);
             let Some((_, program)) = status.programs.iter().find(|(of, _)| *of == id) else {
+                if let Some(level) = of_silent {
+                    all = all.min(level);
+                    continue;
+                }
                 return Err(format!(
                     "node {id} ({name}) does not answer, so its feature level is unknown: start it, or remove it \
                      with `ledgermq cluster remove-node {id}`"
@@ -152,13 +161,15 @@ impl Membership {
     }
 
     /// Raises a new cluster to the highest level that all nodes can read, because it has no data for older versions.
-    /// Returns whether it is at that level. It is not while a node does not answer.
-    pub(super) async fn begin_at_newest_level(&self, deadline: Instant) -> bool {
+    /// Returns whether the founding can go on. After `has_waited`, a node that does not answer counts with the level that the founders
+    /// named at the founding. If an older version named none, the cluster stays at the first level.
+    pub(super) async fn begin_at_newest_level(&self, has_waited: bool, deadline: Instant) -> bool {
         let now = self.router.catalog.latest().feature_level;
         if self.reads_up_to <= now {
             return true;
         }
-        let Ok(level) = self.read_by_all(None).await else { return false };
+        let of_silent = self.members.identity().founders_level.filter(|_| has_waited);
+        let Ok(level) = self.read_by_all(None, of_silent).await else { return has_waited };
         if level <= now {
             return true;
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use decisions::{Founding, founding, new_tag};
 use futures::future::join_all;
+use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use tokio::time::sleep;
 
@@ -50,12 +51,16 @@ impl Membership {
         let founders: Vec<_> = members.iter().map(|info| info.id).collect();
         let groups = (0..=identity.broker_groups).map(RaftGroupId).filter(|_| is_founder);
         let tickets = groups.map(|group| (group, founders.clone())).collect();
+        // Either all founders have answered, or a node that has their lowest level.
+        let levels = answers.iter().filter_map(|answer| Some(answer.said.as_ref().ok()?.founders_level));
+        let level = levels.fold(self.reads_up_to.0, u32::min);
         let original =
             answers.into_iter().filter_map(|answer| answer.said.ok()).flat_map(|reply| reply.original);
         // No other node may hear of a founding that this one could forget.
         let noted = self.members.note_durably(&self.setup.data, |identity| {
             (identity.unfounded, identity.tag) = (false, tag);
             (identity.unregistered, identity.tickets) = (unregistered, tickets);
+            identity.founders_level = (level > 0).then_some(FeatureLevel(level));
             identity.original = original.filter(|id| !founders.contains(id)).collect();
         });
         match noted {

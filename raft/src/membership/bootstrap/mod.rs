@@ -196,6 +196,7 @@ fn reply(answer: peer::IntroduceResponse, restored_tag: u64) -> Result<Reply, St
         broker_groups: answer.broker_groups,
         founders: answer.founders.into_iter().map(from_member).collect(),
         original: answer.original.into_iter().map(NodeId).collect(),
+        founders_level: answer.founders_level,
     })
 }
 

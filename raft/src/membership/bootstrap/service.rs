@@ -97,6 +97,8 @@ impl Entrance for JoinService {
         let is_caller = |info: &NodeInfo| {
             request.from.as_ref().is_some_and(|from| from.id == info.id.0 && from.peer == info.peer)
         };
+        let founders_level =
+            if identity.unfounded { Some(self.node.reads_up_to) } else { identity.founders_level };
         Ok(Response::new(IntroduceResponse {
             refusal,
             member: Some(to_member(&self.node.router.own())),
@@ -108,6 +110,7 @@ impl Entrance for JoinService {
             unregistered: identity.unregistered,
             broker_groups: identity.broker_groups,
             original: identity.original.iter().map(|id| id.0).collect(),
+            founders_level: founders_level.map_or(0, |level| level.0),
         }))
     }
 

@@ -279,8 +279,7 @@ Examples:
     /// Show the newest data format that the cluster may write, and raise it after an upgrade
     #[command(
         after_help = "Until the feature level is raised, nodes write only data that the older version can read, so you can \
-still go back to it. After that you cannot. A new cluster starts at the highest level that all its nodes support,
-or at level 1 if a node does not answer during the first start.
+still go back to it. After that you cannot. A new cluster starts at the highest level that all its nodes support.
 
 Examples:
   ledgermq cluster feature-level
