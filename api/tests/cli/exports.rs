@@ -382,7 +382,7 @@ fn a_worker_keeps_the_order_of_a_queue_that_rocketmq_4_has_chosen() {
 }
 
 #[test]
-fn an_export_that_no_topic_accepts_warns() {
+fn an_export_with_and_without_priorities_names_the_topic_that_accepts_it() {
     let node = Node::start();
     node.run(
         "ledgermq group create once --max-attempts 1
@@ -392,9 +392,13 @@ fn an_export_that_no_topic_accepts_warns() {
     until("both dead letters", || node.stored("%DLQ%once") == 2);
     node.fails(
         0,
-        "ledgermq topic export %DLQ%once",
-        &["warning: only 1 of the 2 messages", "del(.priority)"],
+        "ledgermq topic export %DLQ%once > rows",
+        &["warning: only 1 of the 2 messages", "with the type of this one"],
     );
+    node.run(
+        "ledgermq topic create copy --type mixed; ledgermq topic import copy --from-file rows --new-ids",
+    );
+    assert_eq!(sorted_bodies(&node, "copy"), ["fire", "news"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use tempfile::TempDir;
 use testkit::until;
 
 use super::exports::{send_as_rocketmq_4, send_with_flags};
-use super::shell::Node;
+use super::shell::{Node, sorted};
 
 /// Stops a node. Returns its directory, and the start of a command that salvages its data.
 fn stopped(node: Node) -> (TempDir, String) {
@@ -99,7 +99,7 @@ fn a_refused_work_queue_does_not_stop_the_others_even_without_any_message() {
     node.run("ledgermq topic create b");
     let (_data, salvage) = stopped(old);
     let send = format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT");
-    node.fails(3, &send, &["work queues at the target: b.", "ledgermq group subscribe GROUP c --from first"]);
+    node.fails(3, &send, &["topics at the target: b.", "ledgermq group subscribe GROUP c --from first"]);
     for name in ["a", "c"] {
         assert!(node.run(&format!("ledgermq topic describe {name}")).contains("keep unacknowledged"));
     }
@@ -116,4 +116,38 @@ fn an_import_of_the_file_keeps_the_trace_context_and_the_host() {
     let stored = rows(&node, "ledgermq topic export orders");
     let found: Vec<_> = stored.iter().map(|row| json!([row["trace_context"], row["born_host"]])).collect();
     assert_eq!(found, [json!(["00-1", "till-7"])]);
+}
+
+#[test]
+fn a_salvage_creates_the_topics_without_a_message() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run(
+        "ledgermq topic create prices --compact; ledgermq topic create steps --type fifo; ledgermq topic create small
+         ledgermq send news --body news",
+    );
+    node.run("ledgermq topic create small --retention-bytes 1GiB");
+    let (_data, salvage) = stopped(old);
+    let salvaged = node.ends(0, &format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT"));
+    assert!(salvaged.out.contains("Nothing is lost") && !salvaged.err.contains("warning"), "{salvaged:?}");
+    assert_eq!(node.json("ledgermq topic describe steps")["type"], "fifo");
+    node.run("ledgermq send prices --key k --body 1; ledgermq topic get prices --key k");
+}
+
+#[test]
+fn a_salvage_stores_messages_from_before_a_change_of_the_type_or_the_rate() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run(
+        "ledgermq topic create t --type priority --queues 1; ledgermq send t --body urgent --priority 1
+         ledgermq topic update t --type mixed; ledgermq send t --body plain --count 100
+         ledgermq send t --body later --delay 1h; ledgermq send t --body paid --transaction commit
+         ledgermq topic update t --type fifo --max-bytes-per-second 1B; ledgermq send t --body step --message-group g",
+    );
+    let before = sorted(old.exported("t"));
+    let (_data, salvage) = stopped(old);
+    assert_eq!(node.json(&format!("{salvage} --to file --endpoint $LEDGERMQ_ENDPOINT"))["sent"], 104);
+    assert_eq!(sorted(node.exported("t")), before);
+    node.fails(1, "ledgermq send t --body new", &["accepts FIFO"]);
+
+    node.run("ledgermq topic create copy --type fifo");
+    assert_eq!(node.json("ledgermq topic import copy --from-file file --new-ids")["imported"], 104);
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 use testkit::until;
 
-use super::shell::Node;
+use super::shell::{Node, sorted};
 
 #[test]
 fn exported_dead_letters_return_to_a_topic_of_delays_or_of_transactions() {
@@ -67,4 +67,32 @@ fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported()
     // Rows that a user has written are repeats of each other.
     node.write("written", ["a", "b"].map(|body| json!({ "body": body, "order": "8" })));
     assert_eq!(node.json("ledgermq topic import order --from-file written")["repeats"], 1);
+}
+
+#[test]
+fn an_export_returns_to_a_topic_of_its_type_with_the_messages_of_earlier_types() {
+    let node = Node::start();
+    node.run(
+        "ledgermq topic create t --type priority --queues 1; ledgermq send t --body urgent --priority 1
+         ledgermq topic update t --type mixed; ledgermq send t --body plain; ledgermq send t --body step --message-group g
+         ledgermq send t --body later --delay 1h; ledgermq send t --body paid --transaction commit",
+    );
+    for kind in ["normal", "fifo", "delay", "transaction", "priority", "mixed"] {
+        node.run(&format!(
+            "ledgermq topic update t --type {kind}; ledgermq topic export t > rows
+             ledgermq topic create {kind} --type {kind}; ledgermq topic import {kind} --from-file rows --new-ids"
+        ));
+        let [original, copy] = ["t", kind].map(|topic| {
+            let mut rows = node.exported(topic);
+            rows.iter_mut().for_each(|row| row["message_id"] = json!(null));
+            sorted(rows)
+        });
+        assert_eq!((copy.len(), copy), (5, original), "{kind}");
+    }
+    assert_eq!(node.json("ledgermq transaction list")["transactions"], json!([]));
+
+    // The type still refuses a message that its old topic would accept, and each new one.
+    node.run("grep plain rows > plain; ledgermq topic update t --type fifo; ledgermq topic export t | grep plain > old");
+    node.fails(1, "ledgermq topic import fifo --from-file plain --new-ids", &["accepts FIFO"]);
+    node.fails(1, "ledgermq send fifo --from-file old", &["accepts FIFO"]);
 }

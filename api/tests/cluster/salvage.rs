@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use store::limits::FRAME_HEADER_BYTES;
-use testkit::{Local, ledgermq, until};
+use testkit::{Local, by, ended, ledgermq, until};
 
 use crate::cluster::damage::{FIRST_SEGMENT, flip, group_dir, written};
 use crate::cluster::recover::{arg, data_of};
@@ -197,10 +197,10 @@ fn salvage_copies_no_size_limit_and_warns_of_one_at_the_target() {
 
 #[test]
 fn salvage_says_that_its_file_is_incomplete_if_a_send_fails() {
-    let ((local, _), (target, _)) = (Local::start(1, 1), Local::start(1, 1));
+    let (local, _) = Local::start(1, 1);
+    let (target, _) = Local::start_with(1, 1, &[("LEDGERMQ_MESSAGING__CLIENT_MESSAGES_PER_SECOND", "1")]);
     local.client(&["topic", "create", "slow", "--queues", "1"]).code(0);
     local.client(&["send", "slow", "--body", "job", "--count", "100"]).code(0);
-    target.client(&["topic", "create", "slow", "--queues", "1", "--max-messages-per-second", "1"]).code(0);
     local.local(&["kill", "1"]).code(0);
     let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
     let failed =
@@ -246,19 +246,19 @@ fn a_repeated_salvage_stores_the_last_value_of_a_key_that_an_interrupted_run_has
     let values: Vec<_> = (0..200).map(|n| format!(r#"{{"key":"other","body":"v{n}"}}"#)).collect();
     std::fs::write(&file, values.join("\n")).unwrap();
     source.client(&["send", "prices", "--from-file", arg(&file)]).code(0);
+    // A salvage of this copy does the same as one that is interrupted before the last value.
+    source.local(&["kill", "1"]).code(0);
+    let (data, earlier) = (data_of(&source, 1), source.data.path().join("earlier"));
+    ended(by("cp", &["-a", arg(&data), arg(&earlier)])).code(0);
+    source.local(&["restart", "1"]).code(0);
     source.client(&["send", "prices", "--key", "k", "--body", "new"]).code(0);
     source.local(&["kill", "1"]).code(0);
-    let data = data_of(&source, 1);
     let salvage = |more: &[&str]| target.client(&[&["log", "salvage", arg(&data)], more].concat());
-    let limit =
-        |rate: &str| target.client(&["topic", "update", "prices", "--max-messages-per-second", rate]).code(0);
     let value = || target.client(&["topic", "get", "prices", "--key", "k"]).code(0).out;
 
     salvage(&[]).code(0);
-    limit("1");
-    salvage(&["--overwrite", "--timeout", "10s"]).code(1);
+    target.client(&["log", "salvage", arg(&earlier), "--overwrite"]).code(0);
     assert_eq!(value().trim(), "old");
-    limit("none");
     salvage(&[]).code(0);
     assert_eq!(value().trim(), "new");
     let stored = || {

@@ -165,13 +165,13 @@ impl Exported {
         (0..).zip(&now.queues).map(unread).collect()
     }
 
-    /// The reasons why no topic accepts all these messages, each with the way out.
+    /// The reasons why an import could refuse some of these messages, each with the way out.
     pub fn obstacles_to_import(&self) -> Vec<String> {
         let Exported { count, prioritized, unfit, .. } = *self;
         let mixed = (0 < prioritized && prioritized < count).then(|| {
             format!(
-                "only {prioritized} of the {count} messages have a priority, and no topic accepts both kinds: before an import, \
-                 remove the priorities with `jq -c 'del(.priority)'`"
+                "only {prioritized} of the {count} messages have a priority, so an import cannot choose the type of its topic: \
+                 create that topic first, with the type of this one"
             )
         });
         let unfit = (unfit > 0).then(|| {

@@ -67,6 +67,8 @@ pub struct Record {
     pub origin: Origin,
     /// Whether its line has [`EMPTY_BODY`].
     pub is_marked_empty: bool,
+    /// Whether its line has [`terminal::other_type::OTHER_TYPE`].
+    pub has_other_type: bool,
     /// The topic and the id of the dead letter that its line describes. In that topic its dedup property counts only with this id.
     pub dead_letter: Option<(String, String)>,
     /// The timer key of a message that was due. The broker stores it as a property, and replaces no timer.
@@ -107,6 +109,12 @@ pub fn put_in_queue_order(message: &mut v2::Message, queue: u32) {
     }
 }
 
+/// Asks the broker to store a message although the type of its topic refuses it. Only a call with [`Content::Exported`] can ask for that.
+pub fn pass_type(message: &mut v2::Message) {
+    // A new message has no such time. An older node ignores the field.
+    message.system_properties.get_or_insert_default().store_timestamp = Some(Default::default());
+}
+
 impl Record {
     /// The record of a message in a queue.
     pub fn of_queued(message: &v2::Message) -> Record {
@@ -130,6 +138,7 @@ impl Record {
             born_host: Some(system.born_host),
             origin: Origin::Queued,
             is_marked_empty: false,
+            has_other_type: false,
             dead_letter: None,
             spent_timer_key: None,
         }
@@ -158,6 +167,7 @@ impl Record {
             origin: Origin::Waiting,
             ordered_queue: None,
             is_marked_empty: false,
+            has_other_type: false,
             dead_letter: None,
             spent_timer_key: None,
         }

@@ -15,6 +15,7 @@ use proto::admin;
 use serde_json::{Value, json};
 use terminal::CommonArgs;
 use terminal::exit::Failure;
+use terminal::other_type::mark_other_type;
 use terminal::output::{line, note, progress};
 use terminal::signals::Signals;
 use terminal::target::ADMIN_TIMEOUT;
@@ -333,6 +334,7 @@ impl ExportArgs {
         if record.ordered_queue.is_some() {
             line[QUEUE_ORDER] = json!(true);
         }
+        mark_other_type(&mut line, found.topic.r#type());
         line["offset"] = json!(offset);
         line["stored_unix_ms"] = json!(stored_unix_ms);
         line

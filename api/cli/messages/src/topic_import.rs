@@ -28,7 +28,7 @@ use super::import_state::{Ids, Prefix, Seen, State, StateFile};
 use super::input::{Input, InputArgs, Purpose, Row};
 use super::late_repeats::{DEFAULT_WINDOW, dedup_window, warn_of_doubles};
 use super::limits::FILE_BATCH_MAX;
-use super::record::{Due, EMPTY_BODY, Record, content_of, put_in_queue_order};
+use super::record::{Due, EMPTY_BODY, Record, content_of, pass_type, put_in_queue_order};
 use super::send::file::{continued, send_until_refused, with_advice};
 use super::send::transaction::{end_transaction, is_left_open};
 use super::stored::{Description, StoredTopic};
@@ -271,11 +271,16 @@ impl Import<'_> {
     }
 
     fn message(&self, record: Record, is_half: bool) -> v2::Message {
-        if is_half {
+        // A transaction has no delay and no priority, so such a message is from an earlier type of its topic.
+        if is_half && !(record.has_other_type && (record.due.is_some() || record.priority.is_some())) {
             return record.into_committed(self.topic.name);
         }
         let chosen = record.ordered_queue.filter(|_| self.can_choose_queues);
+        let has_other_type = record.has_other_type;
         let mut message = record.into_message(self.topic.name, false);
+        if has_other_type {
+            pass_type(&mut message);
+        }
         if let Some(queue) = chosen {
             // The broker would take the remainder, too, but another one after the topic has got more queues.
             let queues = self.found.as_ref().map_or(0, |found| found.topic.queues);

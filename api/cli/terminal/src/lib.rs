@@ -9,6 +9,7 @@ mod advice;
 pub mod exit;
 mod identity;
 pub mod mistakes;
+pub mod other_type;
 pub mod output;
 pub mod profile;
 pub mod report;

@@ -73,6 +73,7 @@ fn new_message(message: &SalvagedMessage, was_accepted: bool) -> Result<NewMessa
         send_id: Some(hash128(&[message.place.as_bytes(), &message.record].concat())),
         rules: Rules::Broker,
         was_accepted,
+        may_have_other_type: true,
         has_spent_timer_key: message.stored_unix_ms.is_none(),
         ..NewMessage::default()
     })

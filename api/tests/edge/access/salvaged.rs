@@ -80,6 +80,18 @@ async fn only_a_manager_of_the_topic_salvages_beyond_its_maximum_backlog() {
 }
 
 #[tokio::test]
+async fn only_a_manager_of_the_topic_salvages_past_its_type() {
+    let (_guarded, mut admin) = start_as(TopicType::Fifo, TopicSettings::default()).await;
+    let refused = salvage(&mut admin, "publish", "a", 1).await.expect_err("it has no message group");
+    assert!(refused.message().contains("accepts FIFO"), "{refused:?}");
+    salvage(&mut admin, "create", "b", 2).await.expect("it passes the type");
+    salvage(&mut admin, "update", "c", 3).await.expect("it passes the type");
+
+    let (_guarded, mut admin) = start_as(TopicType::Lite, TopicSettings::default()).await;
+    salvage(&mut admin, "create", "a", 1).await.expect_err("no consumer could read it");
+}
+
+#[tokio::test]
 async fn a_salvage_does_not_tell_a_producer_which_keys_exist() {
     let (_guarded, mut admin) = start(TopicSettings { compact: Some(true), ..Default::default() }).await;
     salvage(&mut admin, "create", "alice", 3_000).await.unwrap();

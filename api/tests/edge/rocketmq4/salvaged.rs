@@ -70,7 +70,7 @@ async fn a_salvaged_retry_can_have_the_message_group_or_the_priority_of_its_orig
         MessageRecord { priority: Some(1), ..retry("urgent") },
         MessageRecord { priority: Some(1), due_ms: None, ..retry("repaired") },
     ];
-    for (name, is_stored) in [("%RETRY%g", true), ("jobs", false)] {
+    for (name, takes_copies) in [("%RETRY%g", true), ("jobs", false)] {
         let topic = CreateTopicRequest {
             name: name.into(),
             r#type: TopicType::Mixed as i32,
@@ -82,6 +82,8 @@ async fn a_salvaged_retry_can_have_the_message_group_or_the_priority_of_its_orig
             let message = SalvagedMessage { record: record.encode(), ..Default::default() };
             let request = StoreSalvagedRequest { topic: name.into(), messages: vec![message] };
             let answer = admin.store_salvaged(request).await;
+            // Any topic can have had the type `priority`.
+            let is_stored = takes_copies || record.due_ms.is_none();
             assert_eq!(answer.is_ok(), is_stored, "{name} {record:?}: {answer:?}");
         }
     }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use serde_json::value::RawValue;
+use terminal::other_type::OTHER_TYPE;
 use wire::flags::Compression;
 use wire::hex::unhex;
 use wire::packed::has_header;
@@ -211,6 +212,7 @@ impl Draft {
             }
             "body_truncated" => {}
             EMPTY_BODY if !is_written => record.is_marked_empty = text == "true",
+            OTHER_TYPE if !is_written => record.has_other_type = text.eq_ignore_ascii_case("true"),
             QUEUE_ORDER if !is_written => {}
             FLAG if !is_written => record.flags.flag = parse(&text).ok_or_else(|| wrong("a whole number"))?,
             COMPRESSION if !is_written => {

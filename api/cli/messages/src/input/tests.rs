@@ -100,6 +100,7 @@ fn an_exported_record_is_read_again() {
         born_host: Some("host".to_owned()),
         origin: Origin::Queued,
         is_marked_empty: false,
+        has_other_type: false,
         dead_letter: None,
         spent_timer_key: None,
         ordered_queue: None,

@@ -28,9 +28,12 @@ pub struct NewMessage {
     pub delay: Option<Duration>,
     /// The limits that it must keep.
     pub rules: Rules,
-    /// Whether a broker has accepted it before. Then it passes the topic's maximum backlog and dedup property, so the right to
-    /// publish must never be enough to set this. It also has the default deduplication window, not that of the topic.
+    /// Whether a broker has accepted it before. Then it passes the topic's maximum backlog, rates and dedup property, so the right
+    /// to publish must never be enough to set this. It also has the default deduplication window, not that of the topic.
     pub was_accepted: bool,
+    /// Whether its sender says that a topic has held it regardless of its type, as after a change of the type. A send believes only
+    /// a caller that [may pass the limits](crate::Broker::may_pass_limits) of the topic.
+    pub may_have_other_type: bool,
     /// For a dead letter from a file that returns to its own topic: its old id. For a copy that an operator sends: a new id. See
     /// [`super::publish::business_key_of_new`].
     pub dead_letter_id: Option<String>,

@@ -27,7 +27,7 @@ impl Deref for Administrator<'_> {
     }
 }
 
-impl Administrator<'_> {
+impl Broker {
     /// Whether the caller's word that a message was accepted before exempts it from the limits of a topic. That needs more than the
     /// right to publish, which the limits restrain. `create` is enough: `log salvage` does not ask for `update`, and would not notice
     /// the messages that a dedup property drops.
@@ -35,9 +35,7 @@ impl Administrator<'_> {
         let may = |action| self.access.may(caller, action, Target::topic(topic));
         may(Action::Create) || may(Action::Update)
     }
-}
 
-impl Broker {
     /// Checks that the caller has all permissions that an admin request requires.
     ///
     /// # Errors

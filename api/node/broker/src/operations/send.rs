@@ -148,6 +148,10 @@ impl Producer<'_> {
     ) -> Result<Vec<SendResult>, Fault> {
         check_count(messages.len(), messages.first().map(|first| first.rules).unwrap_or_default())?;
         messages.iter_mut().for_each(NewMessage::tidy);
+        let Client { broker, caller, .. } = self.client;
+        if messages.iter().any(|it| it.may_have_other_type) && !broker.may_pass_limits(caller, &self.topic) {
+            messages.iter_mut().for_each(|it| it.may_have_other_type = false);
+        }
         let receipts = self.take_receipts(&mut messages)?;
         let copies = self.copies(&messages)?;
         if !copies.is_empty() && !receipts.is_empty() {
@@ -160,14 +164,18 @@ impl Producer<'_> {
         };
 
         // The send is admitted once, with its copies, so that a refusal stores nothing.
-        let Client { broker, caller, .. } = self.client;
         let load = Load::of(messages.iter().map(|message| &message.record));
         let bytes = load.bytes.max(light_queues::bytes_at_once(&planned)) as usize;
         // Rule R9: the bodies count until they are stored.
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::SendBytes, bytes)?;
         let (catalog, deadline) = (broker.node.catalog(), caller.deadline());
         let topic = self.checked_topic(&catalog, &messages, queues, deadline).await?;
-        self.take_quota(once((&*topic, load)).chain(planned.iter().map(|(queue, load)| (queue, *load))))?;
+        // The rates of a topic have counted such messages once. The quota of the client protects the node, so it still applies.
+        let rated = match messages.iter().all(|it| it.was_accepted) {
+            true => Cow::Owned(Topic { settings: Default::default(), ..Topic::clone(&topic) }),
+            false => Cow::Borrowed(&*topic),
+        };
+        self.take_quota(once((&*rated, load)).chain(planned.iter().map(|(queue, load)| (queue, *load))))?;
         let (light, deadline) = match copies.is_empty() {
             true => (Vec::new(), deadline),
             false => {
@@ -431,6 +439,19 @@ fn is_stored_copy(message: &NewMessage, topic: &Topic) -> bool {
         && record.lite_topic.is_none()
 }
 
+/// Whether a topic can have messages of this kind from an earlier type. Only an empty topic changes to or from `lite`, and a compacted
+/// one has the type `normal` or `fifo`.
+fn can_hold(topic: &Topic, kind: MessageKind) -> bool {
+    match kind {
+        _ if topic.kind == TopicType::Lite => false,
+        MessageKind::Lite => false,
+        MessageKind::Normal | MessageKind::Fifo => true,
+        MessageKind::Delay | MessageKind::Transaction | MessageKind::Priority => {
+            !topic.settings.is_compacted()
+        }
+    }
+}
+
 pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
     check_writable(topic)?;
     let limits = MessageLimits { empty_body: topic.settings.is_compacted(), ..limits(broker) };
@@ -439,7 +460,9 @@ pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage])
             check::message::within_limits(message, limits)?;
         } else {
             let kind = check::message::message(message, limits)?;
-            check::message::fits(kind, topic.kind, &topic.name)?;
+            if !(message.may_have_other_type && can_hold(topic, kind)) {
+                check::message::fits(kind, topic.kind, &topic.name)?;
+            }
         }
         check::compacted::message(&message.record, topic)?;
     }

@@ -73,6 +73,7 @@ pub fn exported_message(mut message: Message) -> Result<NewMessage, Fault> {
     let system = message.system_properties.as_ref();
     let dead_letter_id = system.and_then(|it| it.dead_letter_queue.as_ref()).map(|it| it.message_id.clone());
     let is_committed = system.is_some_and(|it| it.queue_offset.is_some());
+    let may_have_other_type = system.is_some_and(|it| it.store_timestamp.is_some());
     let spent_key = system.and_then(|it| it.receipt_handle.clone());
     let has_spent_timer_key = spent_key.is_some();
     let queue = system.and_then(ordered_queue);
@@ -86,6 +87,7 @@ pub fn exported_message(mut message: Message) -> Result<NewMessage, Fault> {
         rules: check::Rules::Exported,
         dead_letter_id,
         is_committed,
+        may_have_other_type,
         has_spent_timer_key,
         ..new
     })

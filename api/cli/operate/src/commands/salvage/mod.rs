@@ -6,7 +6,7 @@ mod lost;
 mod send;
 mod twins;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -15,10 +15,13 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use client::access::HostPort;
 use indicatif::ProgressBar;
+use machine::catalog::Topic;
 use machine::names::RaftGroupId;
+use proto::admin::TopicType;
 use raft::salvage::{Found, MessageState, Salvage, SalvageError, Salvaged};
 use serde_json::json;
 use terminal::exit::Failure;
+use terminal::other_type::mark_other_type;
 use terminal::output::{OutputArgs, note, spinner, warn_of_dash};
 use terminal::target::OptionalTargetArgs;
 use tokio::sync::mpsc;
@@ -88,6 +91,8 @@ impl SalvageArgs {
                 salvage.catalog().topics.values().filter(|it| it.settings.is_compacted() == is_compacted);
             some.map(|topic| topic.name.clone()).collect()
         };
+        let type_of =
+            |topic: &Topic| Some((topic.name.clone(), TopicType::try_from(topic.kind as i32).ok()?));
         let mut copy = Copying {
             file: self.to.as_deref().map(NewFile::create).transpose()?,
             sender: broker.map(|broker| Sender::new(broker, salvage.catalog(), self.timeout, self.overwrite)),
@@ -95,6 +100,7 @@ impl SalvageArgs {
             only_group: self.group,
             compacted: topics(true),
             uncompacted: topics(false),
+            types: salvage.catalog().topics.values().filter_map(type_of).collect(),
             bar: spinner("reading"),
             readable: 0,
             left_out: 0,
@@ -151,7 +157,7 @@ impl SalvageArgs {
             "sent": sender.map(|sender| sender.sent), "not_sent": sender.map(|sender| sender.not_sent.value(checked.is_some())),
             "without_timer_key": checked.map(|sender| sender.without_timer_key),
             "left_out_by_time": checked.map(|sender| sender.keys.left_out_by_time()),
-            "missing_work_queues": sender.map(|sender| &sender.missing_work_queues),
+            "missing_topics": sender.map(|sender| &sender.missing_topics),
             "lost_messages": copy.lost.messages,
             "more_may_be_lost": copy.lost.has_uncounted, "may_have_refused_messages": copy.lost.may_have_refused,
             "lost_groups": copy.lost.groups.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -253,6 +259,8 @@ struct Copying {
     compacted: BTreeSet<String>,
     /// Those of the other topics. A topic is in neither set if `meta` has lost it.
     uncompacted: BTreeSet<String>,
+    /// The type of each topic that `meta` has.
+    types: BTreeMap<String, TopicType>,
     bar: ProgressBar,
     readable: u64,
     left_out: u64,
@@ -275,7 +283,7 @@ impl Copying {
         if let Some(sender) = &mut self.sender {
             sender.finish().await?;
             if self.only_group.is_none() {
-                sender.create_work_queues().await;
+                sender.create_other_topics().await;
             }
         }
         if let Some(file) = &mut self.file {
@@ -319,7 +327,11 @@ impl Copying {
             return Ok(());
         }
         if let Some(file) = &mut self.file {
-            file.write(&line(&message, record, self.uncompacted.contains(&message.topic)))?;
+            let mut line = line(&message, record, self.uncompacted.contains(&message.topic));
+            if let Some(kind) = self.types.get(&message.topic) {
+                mark_other_type(&mut line, *kind);
+            }
+            file.write(&line)?;
         }
         match &mut self.sender {
             Some(sender) => sender.send(message).await,

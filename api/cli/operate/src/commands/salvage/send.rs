@@ -135,7 +135,7 @@ pub(super) struct Sender {
     compacted: BTreeSet<String>,
     /// Those that keep only unacknowledged messages there.
     work_queues: BTreeSet<String>,
-    /// Those that have a size limit there.
+    /// Those that have a size limit there, and got messages.
     limited: BTreeSet<String>,
     /// Those that had a size limit and have none there, each with that limit.
     unlimited: BTreeMap<String, u64>,
@@ -157,8 +157,8 @@ pub(super) struct Sender {
     /// Sent delayed messages whose timer keys the broker could not register.
     pub(super) without_timer_key: u64,
     pub(super) not_sent: NotSent,
-    /// Work queues without a message that the broker may lack, or has with settings that keep nothing.
-    pub(super) missing_work_queues: Vec<String>,
+    /// Topics without a message that the broker may lack, or has without their compaction or `keep`.
+    pub(super) missing_topics: Vec<String>,
     pub(super) keys: KeyChecks,
 }
 
@@ -184,7 +184,7 @@ impl Sender {
             sent: 0,
             without_timer_key: 0,
             not_sent: NotSent::default(),
-            missing_work_queues: Vec::new(),
+            missing_topics: Vec::new(),
             keys: KeyChecks::default(),
         }
     }
@@ -232,7 +232,7 @@ impl Sender {
         }
         if self.batch_topic != record.topic {
             self.flush().await?;
-            self.create_topic(&record.topic, kind_for(&record)).await?;
+            self.create_topic(&record.topic, Some(&record)).await?;
             self.batch_topic.clone_from(&record.topic);
         }
         let is_compacted = self.compacted.contains(&record.topic);
@@ -335,30 +335,29 @@ impl Sender {
         Ok(())
     }
 
-    /// Creates the work queues that got no message. Otherwise their first producer would create topics that keep nothing. All
+    /// Creates the topics that got no message. Otherwise their first producer would create them without their settings. All
     /// messages are stored by now, so a failure is only a warning.
-    pub(super) async fn create_work_queues(&mut self) {
-        let kept =
-            self.topics.values().filter(|it| it.settings.keeps_unacknowledged() && owner(&it.name).is_none());
-        let kept: Vec<_> = kept.map(|topic| (topic.name.clone(), topic.kind)).collect();
-        let mut kept = kept.into_iter();
-        while let Some((name, kind)) = kept.next() {
-            let Err(failure) = self.create_topic(&name, kind).await else { continue };
+    pub(super) async fn create_other_topics(&mut self) {
+        let is_wanted = |name: &String| owner(name).is_none() && !self.created.contains(name);
+        let others: Vec<_> = self.topics.values().map(|topic| topic.name.clone()).filter(is_wanted).collect();
+        let mut others = others.into_iter();
+        while let Some(name) = others.next() {
+            let Err(failure) = self.create_topic(&name, None).await else { continue };
             let mut names = vec![name];
             if matches!(failure.itself(), Failure::Unreachable(_)) {
                 // Each further call would wait for its timeout.
-                names.extend(kept.by_ref().map(|(name, _)| name).filter(|it| !self.created.contains(it)));
+                names.extend(others.by_ref());
             }
             note(&format!(
-                "warning: before the producers start, create or correct these work queues at the target: {}. The cause: {failure}",
+                "warning: before the producers start, create or correct these topics at the target: {}. The cause: {failure}",
                 names.join(", ")
             ));
-            self.missing_work_queues.extend(names);
+            self.missing_topics.extend(names);
         }
     }
 
-    /// Creates a topic, with the type `kind` if the catalog lacks it. An existing topic is not changed.
-    async fn create_topic(&mut self, name: &str, kind: TopicType) -> Result<(), Failure> {
+    /// Creates a topic. `first`: its first message, which decides the type if the catalog lacks it. An existing topic is not changed.
+    async fn create_topic(&mut self, name: &str, first: Option<&MessageRecord>) -> Result<(), Failure> {
         if self.created.contains(name) {
             return Ok(());
         }
@@ -372,7 +371,7 @@ impl Sender {
             },
             None => admin::CreateTopicRequest {
                 name: name.to_owned(),
-                r#type: kind as i32,
+                r#type: first.map_or(TopicType::Mixed, kind_for) as i32,
                 queues: QUEUES,
                 if_not_exists: true,
                 settings: None,
@@ -385,7 +384,7 @@ impl Sender {
         }
         let old_limit = self.topics.get(name).and_then(|topic| topic.settings.retention_bytes);
         if settings.as_ref().is_some_and(|settings| settings.retention_bytes() > 0) {
-            self.limited.insert(name.to_owned());
+            self.limited.extend(first.map(|_| name.to_owned()));
         } else if let Some(bytes) = old_limit.filter(|bytes| *bytes > 0) {
             self.unlimited.insert(name.to_owned(), bytes);
         }
