@@ -44,8 +44,8 @@ use crate::boot::mirrors::Sources;
 /// Maximum time to finish requests in flight when a node stops, and again to transfer its leaderships.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum time for the last answers of a failed node.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time for the last answers of a failed node. It must exceed the second that the client port waits for new connections.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The directory for a generated certificate, within the data directory.
 const TLS_DIRECTORY: &str = "tls";

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
+use std::net::TcpStream;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -225,6 +226,8 @@ fn of_a_single_node_all_but_the_damaged_message_is_salvaged() {
     // The node runs already, so it cannot find the damage before the client does.
     flip(&segment, damaged.expect("the message") + 3);
     let max = SINGLE.to_string();
+    // A node that stops waits for the first bytes of this connection. That must not cost the consumer its answer.
+    let _silent = TcpStream::connect(&endpoint).expect("connected");
     let received =
         at(&endpoint, &["receive", "orders", "--group", "g", "--max", &max, "--wait", "20s"]).code(1);
     assert!(received.err.contains("the broker failed and stops"), "{received:?}");

@@ -167,7 +167,8 @@ async fn pace(broker: &Broker, fault: &Fault, language: ClientLanguage) {
     if paced {
         tokio::select! {
             () = tokio::time::sleep(RECEIVE_ERROR_PAUSE) => {}
-            () = broker.stopping.cancelled() => {}
+            // Not `stopping`, which waits for connections that have sent nothing yet. A failed node has little time for its last answers.
+            () = broker.closing.cancelled() => {}
         }
     }
 }
