@@ -44,7 +44,7 @@ class Copy:
     is_optional: bool = False
     # A retried dead letter: it becomes a new dead letter if it fails.
     is_fresh: bool = False
-    # The group has deleted its subscription since, so a retry may be refused.
+    # The group has deleted its subscription since, so a retry may be refused until `group subscribe`.
     is_unsubscribed: bool = False
 
 
@@ -73,9 +73,9 @@ class Group:
     # It has subscribed to a topic that kept messages, and has lost that topic.
     has_kept: bool = False
     has_pulled: bool = False
-    # Dead letters that were retried into its cursors since the last commit or reset in their topic.
+    # Dead letters that were retried into its cursors, and that no commit or reset has passed since.
     retried: set[Entry] = field(default_factory=set)
-    # A reset or a retry has left them in a cursor as retried messages, if retention had deleted them by then.
+    # They are retried messages, unless a pull has taken them from their queue, or they have expired.
     may_be_retried: set[Entry] = field(default_factory=set)
     # A broadcast consumer has read in its name.
     has_looked: bool = False
@@ -228,9 +228,8 @@ class Group:
         self.progress.update({other: Progress(State.ACKNOWLEDGED) for other in self.having(topic, State.PASSED)})
         if not self.needs(entry):
             self.progress[entry] = Progress(is_held=True)
-            self.retried.add(entry)
-        elif entry.may_be_deleted:
-            self.may_be_retried.add(entry)
+        self.progress[entry].is_held = True
+        self.retried.add(entry)
 
     def commit(self, topic: Topic) -> list[Copy]:
         """Sets the offsets to the end. Returns the dead letters that this can make."""
@@ -248,9 +247,9 @@ class Group:
         self.move(topic, state)
         if state is State.PASSED:
             return [Copy(entry, is_optional=entry not in retried or self.has_pulled or entry.may_be_expired) for entry in affected]
-        self.may_be_retried.update(entry for entry in affected if entry.may_be_deleted)
+        self.may_be_retried.update(affected)
         for entry in affected:
-            if entry.is_purged:
+            if entry.is_purged or (entry in retried and not self.has_pulled):
                 self.progress[entry] = Progress(is_held=entry in retried)
                 self.retried.add(entry)
         return []

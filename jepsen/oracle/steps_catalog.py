@@ -209,6 +209,8 @@ def subscribe(world: World, group: str, topic: str) -> None:
         reader.doubt_skip(source)
     reader.subscriptions.add(source)
     reader.visited.add(source)
+    for letter in world.model.dead_letters[group]:
+        letter.is_unsubscribed &= letter.entry not in source.entries or reader.has_pulled
 
 
 def unsubscribe(world: World, group: str, topic: str) -> None:

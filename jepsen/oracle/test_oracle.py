@@ -249,14 +249,14 @@ class WorkQueueTest(WithTopicAndGroup):
         self.assertEqual([letter.entry for letter in self.group.reset(self.topic, State.PASSED) if not letter.is_optional], [entry])
         self.assertEqual(self.group.reset(self.topic, State.PASSED), [])
 
-    def test_a_retried_letter_that_a_reset_brings_back_is_an_ordinary_message(self):
+    def test_a_retried_letter_that_a_reset_brings_back_stays_a_retried_one(self):
         self.keep()
         self.deliver(self.send())
         self.model.bury(self.group, entry := self.topic.entries[0])
         self.group.retry(self.topic, entry)
         self.assertEqual(self.group.reset(self.topic, State.READY), [])
         self.assertEqual((self.deletable(), self.group.owed(self.topic)), ([], [entry]))
-        self.assertEqual(self.group.reset(self.topic, State.PASSED), [])
+        self.assertEqual([letter.entry for letter in self.group.reset(self.topic, State.PASSED) if not letter.is_optional], [entry])
 
     def test_a_reset_makes_no_dead_letter_of_a_message_between_retried_ones(self):
         for message in [self.send() for _ in range(3)]:

@@ -33,15 +33,28 @@ fn a_list_of_dead_letters_says_that_it_is_cut() {
 }
 
 #[test]
-fn a_retry_after_a_deleted_subscription_says_what_to_do() {
+fn a_retry_after_a_deleted_subscription_needs_only_a_new_one() {
     let node = node_with_a_dead_letter();
     node.run("ledgermq group delete-subscription mail jobs --yes");
     let retry = "ledgermq dlq retry mail --all";
     node.fails(1, retry, &["ledgermq group subscribe"]);
-    node.run("ledgermq group subscribe mail jobs");
-    node.fails(1, retry, &["has received a message from that queue"]);
-    node.run("ledgermq receive jobs -g mail --wait 60s");
+    node.run("ledgermq group subscribe mail jobs --from last --yes");
     assert_eq!(node.json(retry)["retried"], 1);
+    assert_eq!(node.json("ledgermq receive jobs -g mail --wait 60s")["body"], "job");
+}
+
+#[test]
+fn a_retried_message_that_a_reset_has_brought_back_is_a_dead_letter_after_a_reset_past_it() {
+    let node = node_with_a_dead_letter();
+    let (retry, back) =
+        ("ledgermq dlq retry mail --all", "ledgermq group reset-offset mail jobs --from first --yes");
+    for (first, second) in [(retry, back), (back, retry)] {
+        node.run(first);
+        node.run(second);
+        assert_eq!(node.json("ledgermq dlq list mail")["dead_letters"][0]["body"].as_str(), None);
+        node.run("ledgermq group reset-offset mail jobs --from last --yes");
+        assert_eq!(node.json("ledgermq dlq list mail")["dead_letters"][0]["body"], "job", "after {first}");
+    }
 }
 
 #[test]

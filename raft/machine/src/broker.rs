@@ -158,7 +158,10 @@ impl<T: TableStore> Machine<T> {
             let (numbers, slots) = lease::read_row(key, value)?;
             let cursor = cursors.get_mut(&CursorKey::of(numbers))?;
             for (offset, slot) in slots {
-                cursor.insert(offset, slot);
+                match slot.is_retried && offset >= cursor.next {
+                    true => cursor.add_retried(offset, slot.order_hash),
+                    false => cursor.insert(offset, slot),
+                }
             }
             Some(())
         })?;

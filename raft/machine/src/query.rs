@@ -70,7 +70,7 @@ pub struct CursorPlace {
     pub next: u64,
     /// The unacked offsets below that, ascending.
     pub unacked: Vec<u64>,
-    /// Those of them that are retried dead letters, which no commit may erase.
+    /// The retried dead letters, which no commit may erase, ascending. Each is unacked or unread.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retried: Vec<u64>,
 }

@@ -282,7 +282,7 @@ impl Tally {
             (self.compacted, "would replace newer values of a compacted topic"),
             (
                 self.not_subscribed,
-                "belong to a queue that the consumer group does not read, or has not read since it subscribed",
+                "belong to a queue that the consumer group does not read, or reads only by offset",
             ),
             (self.full, "belong to a queue with too many unacknowledged messages"),
             (self.expired, "are older than their topic's time to live"),
@@ -300,9 +300,8 @@ impl Tally {
         let next = if self.full > 0 {
             "repeat the command when the consumers have caught up"
         } else if self.not_subscribed > 0 {
-            "if the subscription was deleted, run `ledgermq group subscribe`, and repeat the command after the consumer group has \
-             received a message from that queue. Or use `ledgermq dlq resend`, which gives them to every consumer group of the \
-             topic, or save them with `ledgermq dlq export`"
+            "if the subscription was deleted, run `ledgermq group subscribe`, and repeat the command. Or use `ledgermq dlq resend`, \
+             which gives them to every consumer group of the topic, or save them with `ledgermq dlq export`"
         } else if self.topic_gone + self.compacted + self.expired > 0 {
             "save them with `ledgermq dlq export`, then remove them with `ledgermq dlq discard`"
         } else {

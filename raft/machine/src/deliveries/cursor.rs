@@ -1,7 +1,7 @@
 //! The cursor of a consumer group in a queue: its unacked messages, and the indexes that find them quickly.
 //!
 //! `next` is the first unread offset. An offset below it is acknowledged, unless it is in `unacked`. Everything else
-//! here is derived from these two and from the log time.
+//! here, except the [unread retries](super::unread_retries), is derived from these two and from the log time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut, Range};
@@ -12,6 +12,7 @@ use store::tables::consumers::lease::{OFFSETS_PER_ROW, UnackedMessage, delete_ro
 
 use super::isolation::is_open_retry;
 use super::unacked::{Deadlines, Unacked};
+use super::unread_retries::retried_slot;
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 
 /// A consumer group and a queue.
@@ -69,15 +70,17 @@ pub(crate) struct UnackedMessages {
     pub renewed: usize,
     /// The client and the offset of each lease for which [`is_open_retry`] holds.
     pub open_retries: BTreeSet<(u64, u64)>,
-    /// The offsets of the retried dead letters.
+    /// The offsets of the retried dead letters among the unacked messages.
     pub retried: BTreeSet<u64>,
+    /// The retried dead letters from `next` on, each with its order hash. They share the rows of the unacked messages.
+    pub unread_retries: BTreeMap<u64, u64>,
     /// The leases of each receive, by its attempt id: see [`Cursor::granted`].
     grants: BTreeMap<u64, Grant>,
     /// Unacked offsets by message group.
     pub message_groups: BTreeMap<u64, BTreeSet<u64>>,
     /// Leases acknowledged in the last minute: first lease of a run → (first offset, count).
     pub acknowledged_runs: BTreeMap<u64, (u64, u64)>,
-    dirty_rows: BTreeSet<u64>,
+    pub(super) dirty_rows: BTreeSet<u64>,
 }
 
 /// The unacked messages that one receive leased. They are in a range of offsets, mostly without others.
@@ -99,6 +102,7 @@ impl UnackedMessages {
         renewed: 0,
         open_retries: BTreeSet::new(),
         retried: BTreeSet::new(),
+        unread_retries: BTreeMap::new(),
         grants: BTreeMap::new(),
         message_groups: BTreeMap::new(),
         acknowledged_runs: BTreeMap::new(),
@@ -137,9 +141,12 @@ impl Cursor {
         self.unacked.first().unwrap_or(self.next)
     }
 
-    /// The retried dead letters, from an offset on.
-    pub(crate) fn retried_from(&self, offset: u64) -> Vec<(u64, UnackedMessage)> {
-        self.retried.range(offset..).map(|offset| (*offset, self.unacked.at(*offset))).collect()
+    /// The retried dead letters, unacked or unread, by ascending offset.
+    pub(crate) fn retried_slots(&self) -> Vec<(u64, UnackedMessage)> {
+        let unacked = self.retried.iter().map(|offset| (*offset, self.unacked.at(*offset)));
+        unacked
+            .chain(self.unread_retries.iter().map(|(offset, hash)| (*offset, retried_slot(*hash))))
+            .collect()
     }
 
     /// Returns the number of a new lease, which is above `floor`.
@@ -263,7 +270,7 @@ impl Cursor {
     /// Frees the memory of a cursor without unacked messages.
     pub(crate) fn fold(&mut self) {
         let Some(open) = self.open.as_deref_mut() else { return };
-        if !open.unacked.is_empty() || !open.dirty_rows.is_empty() {
+        if !open.unacked.is_empty() || !open.unread_retries.is_empty() || !open.dirty_rows.is_empty() {
             return;
         }
         // Replace all maps, because an emptied map still has an allocated node. Without unacked messages only
@@ -316,12 +323,10 @@ impl Cursor {
         }
         for row in self.take_dirty_rows() {
             let first = row * OFFSETS_PER_ROW;
-            put_row(
-                key.numbers(),
-                row,
-                self.unacked.range(first..first.saturating_add(OFFSETS_PER_ROW)),
-                batch,
-            );
+            let offsets = first..first.saturating_add(OFFSETS_PER_ROW);
+            let unread = self.unread_retries.range(offsets.clone());
+            let unread = unread.map(|(offset, hash)| (*offset, retried_slot(*hash)));
+            put_row(key.numbers(), row, self.unacked.range(offsets).chain(unread), batch);
         }
     }
 

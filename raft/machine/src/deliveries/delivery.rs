@@ -44,7 +44,7 @@ impl<T: TableStore> Machine<T> {
             delivery,
             behind_spread: is_unread && order_hash != 0 && offset >= limit,
             is_before_start: self.copied_start(consumer, queue, StartFrom::Last).map(|start| offset < start),
-            is_retried: cursor.is_some_and(|cursor| cursor.retried.contains(&offset)),
+            is_retried: cursor.is_some_and(|cursor| cursor.is_retried(offset)),
         }
     }
 }

@@ -29,4 +29,5 @@ pub(crate) mod subscription;
 mod unacked;
 pub(crate) mod unacked_cursors;
 pub(crate) mod unfinished;
+mod unread_retries;
 pub(crate) mod work;

@@ -103,7 +103,7 @@ impl<T: TableStore> Machine<T> {
         is_skipped: impl Fn(u64, u64) -> bool,
         dead_letters: QueueKey,
     ) -> Result<Retried, MachineFailure> {
-        let retried = self.cursors.get(&key).map_or(Retried::new(), |cursor| cursor.retried_from(0));
+        let retried = self.cursors.get(&key).map_or(Retried::new(), |cursor| cursor.retried_slots());
         let mut owed = Retried::new();
         for (offset, slot) in retried {
             let Some((entry, stored_ms)) = self.queues.entry(self.progress.tables(), key.queue, offset)?
@@ -119,8 +119,8 @@ impl<T: TableStore> Machine<T> {
         Ok(owed)
     }
 
-    /// Sets the offset of a consumer group in a queue, and ends its leases there. The `owed` messages that the queue does not deliver
-    /// from that offset on stay in the cursor, with all their attempts.
+    /// Sets the offset of a consumer group in a queue, and ends its leases there. The `owed` messages stay retried dead
+    /// letters, with all their attempts.
     pub(super) fn set_offset(
         &mut self,
         consumer: ConsumerGroupId,
@@ -142,11 +142,8 @@ impl<T: TableStore> Machine<T> {
         let before = self.deleted_subscriptions.last_lease(key);
         let cursor = self.cursors.get_or_create(key, || Cursor::at(next, before));
         cursor.reset(key, next, self.progress.batch());
-        for (offset, slot) in owed.into_iter().take_while(|(offset, _)| *offset < next) {
-            cursor.insert(
-                offset,
-                UnackedMessage { order_hash: slot.order_hash, is_retried: true, ..UnackedMessage::default() },
-            );
+        for (offset, slot) in owed {
+            cursor.add_retried(offset, slot.order_hash);
         }
         if self.mirrored.is_written(queue.topic) {
             // As after a receive, the consumer group has its own place in the copy: the mirror does not move it.

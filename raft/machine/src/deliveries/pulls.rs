@@ -46,10 +46,10 @@ impl<T: TableStore> Machine<T> {
         }
         if commits {
             self.note_read(key, true);
-            // The client gets the retried messages from its offset on out of the queue.
+            // The client gets the unacked ones from its offset on out of the queue. An unread one can be far ahead, so it stays.
             let cursor = self.cursors.get_mut(&key).expect("reading has begun");
             let from = offset.max(self.queues.bounds(key.queue).0);
-            for (offset, _) in cursor.retried_from(from) {
+            for offset in cursor.retried.range(from..).copied().collect::<Vec<_>>() {
                 cursor.mark_retried(offset, false);
                 self.changed_cursors.insert(key);
             }
@@ -97,8 +97,8 @@ impl<T: TableStore> Machine<T> {
         }
         // Those from the committed offset on are delivered anyway, unless a client has pulled further than it commits.
         let erased_below = if was_pulled { u64::MAX } else { offset.max(self.queues.bounds(queue).0) };
-        self.return_retried(key, |offset, _| offset < erased_below, dead_letters)?;
-        let outcome = self.set_offset(consumer, queue, OffsetTarget::Offset(offset), Vec::new())?;
+        let owed = self.return_retried(key, |offset, _| offset < erased_below, dead_letters)?;
+        let outcome = self.set_offset(consumer, queue, OffsetTarget::Offset(offset), owed)?;
         if let Some(cursor) = self.cursors.get_mut(&key) {
             // Unlike a reset, a commit does not move that client.
             cursor.was_pulled = was_pulled;

@@ -259,7 +259,7 @@ impl Cursor {
             let block = entries.tail_block(next).cloned().or_else(|| queues.in_memory(queue, next));
             let Some(block) = block else { return true };
             for (offset, _, entry) in block.messages_from(next).take_while(|(offset, ..)| *offset < end) {
-                if receive.filter.wants(entry.tag_hash) {
+                if receive.filter.wants(entry.tag_hash) || self.unread_retries.contains_key(&offset) {
                     return self.has_room_for(receive, offset, entry.order_hash);
                 }
                 scanned += 1;

@@ -276,6 +276,7 @@ impl<T: TableStore> Machine<T> {
         }
         batch.end_run(cursor);
         if cursor.next != begun_at {
+            cursor.hold_passed_retries();
             cursor.is_changed = true;
             self.changed_cursors.insert(key);
         }
@@ -326,7 +327,9 @@ impl Batch<'_> {
                 return false;
             }
             cursor.next = offset;
-            if self.is_expired(stored_ms) {
+            // As among the redeliveries, neither the time to live nor a filter ends a retried dead letter.
+            let is_retried = cursor.unread_retries.contains_key(&offset);
+            if !is_retried && self.is_expired(stored_ms) {
                 self.scan -= 1;
                 self.expired += 1;
                 cursor.next += 1;
@@ -334,6 +337,7 @@ impl Batch<'_> {
             }
             let order_hash = if self.command.fifo { entry.order_hash } else { 0 };
             let Some(wanted) = choice.wants(offset, entry.tag_hash) else { return false };
+            let wanted = wanted || is_retried;
             let blocked = wanted
                 && cursor.is_blocked(offset, order_hash, first_lease, self.command.followed_attempt_max());
             if blocked && cursor.parked >= PARKED_MAX {
@@ -344,10 +348,13 @@ impl Batch<'_> {
             }
             self.scan -= 1;
             cursor.next += 1;
+            if is_retried {
+                cursor.remove_unread_retry(offset);
+            }
             if blocked {
-                cursor.insert(offset, UnackedMessage { order_hash, ..UnackedMessage::default() });
+                cursor.insert(offset, UnackedMessage { order_hash, is_retried, ..UnackedMessage::default() });
             } else if wanted {
-                let slot = self.lease(cursor, entry, order_hash, 1);
+                let slot = UnackedMessage { is_retried, ..self.lease(cursor, entry, order_hash, 1) };
                 self.insert(cursor, offset, slot);
                 self.messages.push(leased(queue, offset, &slot, entry, stored_ms));
             }
@@ -358,10 +365,10 @@ impl Batch<'_> {
     }
 
     /// Adds the lease of an unread message to the cursor, or to the run. The next message of its message group looks for it in
-    /// the cursor, so only a lease without a message group can wait.
+    /// the cursor, so only a lease without a message group can wait. A run has no retried dead letters.
     fn insert(&mut self, cursor: &mut Cursor, offset: u64, slot: UnackedMessage) {
         match &mut self.run {
-            _ if slot.order_hash != 0 => cursor.insert(offset, slot),
+            _ if slot.order_hash != 0 || slot.is_retried => cursor.insert(offset, slot),
             Some((offsets, _)) if offsets.end == offset => offsets.end += 1,
             _ => {
                 self.end_run(cursor);

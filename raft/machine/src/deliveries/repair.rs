@@ -1,11 +1,11 @@
 //! Gives dead letters to their own consumer group again, or discards them.
 //!
-//! A retried dead letter is an unacked message in that group's cursor, at its old offset. The queue does not change, so no other
-//! consumer group sees it, and mirrors copy it with the cursor.
+//! A retried dead letter is an unacked message in that group's cursor, at its old offset, or an
+//! [unread retry](super::unread_retries). The queue does not change, so no other consumer group sees it, and mirrors copy it with the
+//! cursor.
 
 use store::tables::TableStore;
 use store::tables::consumers::dead_letter::{DeadLetterRow, Handling, Resent};
-use store::tables::consumers::lease::UnackedMessage;
 use store::tables::queues::consume_queue::Entry;
 
 use super::cursor::CursorKey;
@@ -52,8 +52,9 @@ impl<T: TableStore> Machine<T> {
         if let Some(result) = handled(&row) {
             return Ok(result);
         }
-        if let LetterAction::Retry { fifo, times_to_live, outlives_commits } = action
-            && let Some(refusal) = self.retry(&row, entry, *fifo, times_to_live, *outlives_commits)?
+        if let LetterAction::Retry { fifo, times_to_live, outlives_commits, lacks_retry_topic } = action
+            && let Some(refusal) =
+                self.retry(&row, entry, *fifo, times_to_live, *outlives_commits, *lacks_retry_topic)?
         {
             return Ok(refusal);
         }
@@ -70,6 +71,13 @@ impl<T: TableStore> Machine<T> {
         Ok(result)
     }
 
+    /// Whether a cursor follows a deleted subscription with leases, and neither a client's commit nor a mirror has set it.
+    fn continues_leases(&self, key: CursorKey) -> bool {
+        let Some(cursor) = self.cursors.get(&key) else { return false };
+        let is_committed = cursor.changes.as_ref().is_some_and(|changes| changes.committed.is_some());
+        cursor.last_lease > 0 && !is_committed && !self.mirrored.is_written(key.queue.topic)
+    }
+
     /// Puts a dead letter into the cursor that it came from. Returns the reason if that is not possible.
     fn retry(
         &mut self,
@@ -78,6 +86,7 @@ impl<T: TableStore> Machine<T> {
         fifo: bool,
         times_to_live: &[(TopicId, u64)],
         outlives_commits: bool,
+        lacks_retry_topic: bool,
     ) -> Result<Option<ResendResult>, MachineFailure> {
         let (key, offset) = (CursorKey::of((row.consumer, row.from.0, row.from.1)), row.from_offset);
         if self.is_deleted(key.queue.topic) || self.lite_is_gone(key.queue) {
@@ -86,7 +95,9 @@ impl<T: TableStore> Machine<T> {
         if self.is_compacted(key.queue.topic)? {
             return Ok(Some(ResendResult::Compacted));
         }
-        if !self.has_own_place(key) || self.cursors[&key].is_pulled {
+        // A new cursor does not know yet whether a push consumer of RocketMQ 4 waits in a pull. Each of those has a topic of retries.
+        let leases = self.has_own_place(key) || (lacks_retry_topic && self.continues_leases(key));
+        if !leases || self.cursors[&key].is_pulled {
             return Ok(Some(ResendResult::NotLeasing));
         }
         let original = self.queues.entry(self.progress.tables(), key.queue, offset)?;
@@ -95,21 +106,24 @@ impl<T: TableStore> Machine<T> {
         if ttl.is_some_and(|(_, ttl_ms)| stored_ms.saturating_add(*ttl_ms) <= self.progress.log_time_ms()) {
             return Ok(Some(ResendResult::Expired));
         }
-        let cursor = self.cursors.get_mut(&key).expect("the consumer group has its own place");
-        if offset >= cursor.next || cursor.unacked.contains(offset) {
-            // Its offset was set back, so it gets the message anyway. But a client that pulls may have passed it, and commits later.
-            return Ok(cursor.was_pulled.then_some(ResendResult::NotLeasing));
+        let cursor = self.cursors.get_mut(&key).expect("a consumer group that leases has a cursor");
+        let is_brought_back = offset >= cursor.next || cursor.unacked.contains(offset);
+        if is_brought_back && cursor.was_pulled {
+            // A client that pulls may have passed it, and commits later.
+            return Ok(Some(ResendResult::NotLeasing));
         }
-        if cursor.unacked.len() >= UNACKED_MAX {
+        if is_brought_back && !outlives_commits {
+            return Ok(None);
+        }
+        if cursor.unacked.len() + cursor.unread_retries.len() >= UNACKED_MAX {
             return Ok(Some(ResendResult::Full));
         }
         let order_hash = if fifo { entry.order_hash } else { 0 };
-        cursor.insert(
-            offset,
-            UnackedMessage { order_hash, is_retried: outlives_commits, ..UnackedMessage::default() },
-        );
-        cursor.displace_next(offset, order_hash);
-        if original.is_none() {
+        cursor.add_retried(offset, order_hash);
+        if !outlives_commits {
+            cursor.mark_retried(offset, false);
+        }
+        if original.is_none() && !is_brought_back {
             self.retain(key.queue, offset, entry, stored_ms);
         }
         self.changed_cursors.insert(key);

@@ -85,7 +85,8 @@ impl<T: TableStore> Machine<T> {
         let Some(newest_ms) = self.queues.newest_ms(queue) else { return true };
         // Only a retry at `FeatureLevel::PULL_SUBSCRIPTIONS` or above marks its message, so older replicas decide alike.
         let holds = |cursor: &Cursor| {
-            !cursor.retried.is_empty() || cursor.deadlines.last_ms().is_some_and(|end_ms| end_ms > now_ms)
+            cursor.all_retried().next().is_some()
+                || cursor.deadlines.last_ms().is_some_and(|end_ms| end_ms > now_ms)
         };
         idle_ms > 0
             && newest_ms.saturating_add(idle_ms) <= now_ms

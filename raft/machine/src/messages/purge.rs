@@ -34,6 +34,7 @@ impl<T: TableStore> Machine<T> {
             for offset in cursor.unacked.offsets().take_while(|offset| *offset < first).collect::<Vec<_>>() {
                 cursor.remove(offset);
             }
+            cursor.take_unread_retries(first);
             self.changed_cursors.insert(key);
             self.free(key.consumer);
         }

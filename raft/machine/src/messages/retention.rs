@@ -53,18 +53,18 @@ impl<T: TableStore> Machine<T> {
         }
         for key in self.cursors_in(queue) {
             let cursor = self.cursors.get_mut(&key).expect("it was found");
-            let pending = cursor.unacked.range(before..first).map(|(offset, _)| offset);
-            let pending = pending.collect::<Vec<_>>();
             if cursor.next < first {
                 let from = cursor.next.max(before);
-                let missed =
+                let passed =
                     self.queues.count_between(self.progress.durability.tables(), queue, from, first)?;
-                skipped.extend((missed > 0).then_some((key.consumer, missed)));
                 cursor.next = first;
+                let missed = passed.saturating_sub(cursor.hold_passed_retries());
+                skipped.extend((missed > 0).then_some((key.consumer, missed)));
                 cursor.is_changed = true;
                 self.changed_cursors.insert(key);
             }
-            for offset in pending {
+            let pending = cursor.unacked.range(before..first).map(|(offset, _)| offset);
+            for offset in pending.collect::<Vec<_>>() {
                 self.retain_unacked(queue, offset)?;
             }
         }

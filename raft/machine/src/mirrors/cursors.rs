@@ -35,14 +35,16 @@ impl<T: TableStore> Machine<T> {
         // may have created the cursor at the end of the copy.
         let (first, end) = self.queues.bounds(key.queue);
         let mut next = place.next.clamp(first, end);
+        // A retried message that is unread at the source may have left its queue here.
         let mut unacked: BTreeSet<u64> =
-            place.unacked.iter().copied().filter(|offset| *offset < next).collect();
+            place.unacked.iter().chain(&place.retried).copied().filter(|offset| *offset < next).collect();
         if let Some(beyond) = unacked.iter().nth(UNACKED_MAX).copied() {
             // The others count as unread until some are acknowledged.
             next = beyond;
             unacked.retain(|offset| *offset < beyond);
         }
         let cursor = self.cursors.get_or_create(key, || Cursor::at(next, last_lease));
+        cursor.take_unread_retries(u64::MAX);
         let acked = cursor.unacked.offsets().filter(|offset| !unacked.contains(offset));
         for offset in acked.collect::<Vec<_>>() {
             cursor.remove(offset);
@@ -64,6 +66,11 @@ impl<T: TableStore> Machine<T> {
         if next != cursor.next {
             cursor.next = next;
             cursor.is_changed = true;
+        }
+        for offset in place.retried.iter().copied().filter(|offset| (next..end).contains(offset)) {
+            if let Some((entry, _)) = self.queues.entry(self.progress.tables(), key.queue, offset)? {
+                cursor.add_retried(offset, if fifo { entry.order_hash } else { 0 });
+            }
         }
         self.changed_cursors.insert(key);
         if is_noted {
@@ -142,7 +149,7 @@ impl<T: TableStore> Machine<T> {
             _ => cursor.next,
         };
         let next = cursor.unacked.offsets().nth(max).unwrap_or_else(unread);
-        let retried = cursor.retried.range(..next).copied().collect();
+        let retried = cursor.all_retried().take(max).collect();
         Some(CursorPlace { consumer, queue, next, unacked, retried })
     }
 }

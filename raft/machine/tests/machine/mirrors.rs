@@ -292,7 +292,7 @@ fn a_receive_that_got_nothing_skips_no_message_after_the_switch() {
 }
 
 #[test]
-fn a_copy_follows_the_retried_messages_of_the_source_and_a_cut_cursor_has_only_its_own() {
+fn a_copy_follows_the_retried_messages_of_the_source_and_a_cut_cursor_has_them_too() {
     let mut target = Target::new();
     target.append(0, &[0, 1, 2], 3);
     for retried in [vec![0, 2], vec![1, 2], vec![]] {
@@ -301,8 +301,26 @@ fn a_copy_follows_the_retried_messages_of_the_source_and_a_cut_cursor_has_only_i
         target.one(encode_mirror_cursor(&place, false, FeatureLevel::NEWEST));
         let read = |max| target.0.machine.cursor_place(CONSUMER, QUEUE, max).unwrap();
         assert_eq!(read(3), place);
-        assert_eq!(read(2).retried, Vec::from_iter(place.retried.iter().copied().filter(|it| *it < 2)));
+        assert_eq!((read(2).next, read(2).retried), (2, place.retried));
     }
+}
+
+#[test]
+fn a_copy_keeps_a_retried_message_that_is_unread_at_the_source() {
+    let mut target = Target::new();
+    target.append(0, &[0, 1, 2], 3);
+    let place =
+        |next, unacked, retried| CursorPlace { consumer: CONSUMER, queue: QUEUE, next, unacked, retried };
+    let follow = |target: &mut Target, place: CursorPlace| {
+        target.one(encode_mirror_cursor(&place, false, FeatureLevel::NEWEST));
+        target.0.machine.cursor_place(CONSUMER, QUEUE, 9).unwrap()
+    };
+    assert_eq!(follow(&mut target, place(3, vec![2], vec![2])), place(3, vec![2], vec![2]));
+    assert_eq!(follow(&mut target, place(0, vec![], vec![1, 7])), place(0, vec![], vec![1]));
+    target.one(machine::command::encode_trim(QUEUE, 3));
+    assert_eq!(follow(&mut target, place(0, vec![], vec![1])), place(3, vec![1], vec![1]));
+    target.one(encode_seal_mirrored(QUEUE.topic));
+    assert_eq!(offsets(&target.receive_from(StartFrom::First)), [1]);
 }
 
 #[test]

@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use machine::MetaAction;
 use machine::catalog::TopicType;
 use machine::command::{
-    LetterAction, encode_acknowledge_and_publish, encode_allow_deliveries, encode_handle_dead_letters,
-    encode_purge, encode_recall, encode_receive, encode_release_due, encode_short_publish_in,
-    encode_trim_acknowledged,
+    LetterAction, OffsetTarget, encode_acknowledge_and_publish, encode_allow_deliveries,
+    encode_handle_dead_letters, encode_purge, encode_recall, encode_receive, encode_release_due,
+    encode_reset, encode_short_publish_in, encode_trim_acknowledged,
 };
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
@@ -32,6 +32,8 @@ pub enum WorkStep {
     TrimAcknowledged(u32, u64),
     Purge(u32, u64),
     Handle(Vec<u64>, LetterAction),
+    /// A reset of a consumer group in the first queue that spares retried messages.
+    Reset(u32, u64),
     Allow(u64),
     ReceiveWithinRate(u32),
 }
@@ -54,7 +56,9 @@ pub fn work_step() -> impl Strategy<Value = WorkStep> {
             .prop_map(|(id, timer_key, delay_ms, backlog_max)| Sent { id, timer_key, delay_ms, backlog_max })
     };
     let action = prop_oneof![
-        4 => any::<bool>().prop_map(|fifo| LetterAction::Retry { fifo, times_to_live: Vec::new(), outlives_commits: true }),
+        4 => any::<(bool, bool)>().prop_map(|(fifo, lacks_retry_topic)| LetterAction::Retry {
+            fifo, times_to_live: Vec::new(), outlives_commits: true, lacks_retry_topic
+        }),
         1 => Just(LetterAction::Discard),
         1 => Just(LetterAction::NoteRetried),
     ];
@@ -64,6 +68,7 @@ pub fn work_step() -> impl Strategy<Value = WorkStep> {
         2 => (0u32..2, 0u64..40).prop_map(|(queue, first)| WorkStep::TrimAcknowledged(queue, first)),
         1 => (0u32..2, 0u64..20).prop_map(|(queue, first)| WorkStep::Purge(queue, first)),
         4 => (vec(0u64..6, 1..4), action).prop_map(|(offsets, action)| WorkStep::Handle(offsets, action)),
+        2 => (1u32..3, 0u64..4).prop_map(|(consumer, offset)| WorkStep::Reset(consumer, offset)),
         1 => (1u64..4).prop_map(WorkStep::Allow),
         3 => (1u32..3).prop_map(WorkStep::ReceiveWithinRate),
     ]
@@ -81,6 +86,12 @@ impl WorkStep {
             WorkStep::TrimAcknowledged(number, first) => encode_trim_acknowledged(queue(*number), *first),
             WorkStep::Purge(number, first) => encode_purge(queue(*number), *first),
             WorkStep::Handle(offsets, action) => encode_handle_dead_letters(DEAD_LETTERS, offsets, action),
+            WorkStep::Reset(consumer, offset) => encode_reset(
+                ConsumerGroupId(*consumer),
+                queue(0),
+                OffsetTarget::Offset(*offset),
+                Some(DEAD_LETTERS),
+            ),
             WorkStep::Allow(count) => encode_allow_deliveries(ConsumerGroupId(1), INTERVAL_NS, *count),
             WorkStep::ReceiveWithinRate(consumer) => {
                 let step = Step::Receive {
