@@ -48,13 +48,17 @@ pub(super) async fn store(
             }
         }
         counts = keys.counts;
-        if messages.is_empty() {
-            return Ok(counts);
-        }
     }
-    for SendResult { message_id, outcome } in producer.send(messages, None).await? {
-        if let Some(transaction) = outcome?.transaction() {
-            broker.end_transaction(caller, transaction, &message_id, Resolution::Commit, deadline).await?;
+    // A half message gets its place in the queue at its commit. So no other kind of message may be stored before that commit.
+    while let Some(first) = messages.first() {
+        let alike = messages.iter().take_while(|it| it.record.half == first.record.half).count();
+        let run = messages.drain(..alike).collect();
+        for SendResult { message_id, outcome } in producer.send(run, None).await? {
+            if let Some(transaction) = outcome?.transaction() {
+                broker
+                    .end_transaction(caller, transaction, &message_id, Resolution::Commit, deadline)
+                    .await?;
+            }
         }
     }
     Ok(counts)

@@ -86,8 +86,11 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
         }
         // A key must stay in one broker group when the topic gets more queues, and in a copy of the topic.
         (None, _) if timer_key.is_some() => 0,
-        // Each queue is a priority level. The last queue also gets all higher priorities.
-        (None, TopicType::Priority) => record.priority.unwrap_or(0).min(queues - 1),
+        // Each queue is a priority level. The last queue also gets all higher priorities. A message from an earlier type of the topic
+        // gets the queue that it had then, which keeps its order.
+        (None, TopicType::Priority) if record.priority.is_some() || !message.may_have_other_type => {
+            record.priority.unwrap_or(0).min(queues - 1)
+        }
         (None, _) if order_hash != 0 => topic.queue_of(order_hash),
         (None, _) => match (key, message.queue) {
             // All messages of a key must be in one queue.
