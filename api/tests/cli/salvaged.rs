@@ -151,3 +151,48 @@ fn a_salvage_stores_messages_from_before_a_change_of_the_type_or_the_rate() {
     node.run("ledgermq topic create copy --type fifo");
     assert_eq!(node.json("ledgermq topic import copy --from-file file --new-ids")["imported"], 104);
 }
+
+#[test]
+fn a_salvage_keeps_the_order_of_transactions_among_other_messages() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run(
+        "ledgermq topic create t --type mixed --queues 1
+         for body in 1 3; do
+           ledgermq send t --message-group g --body $body --transaction commit
+           ledgermq send t --message-group g --body $((body + 1))
+         done",
+    );
+    let (_data, salvage) = stopped(old);
+    node.run(&format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT"));
+    assert_eq!(node.bodies("t"), ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn message_groups_from_an_earlier_type_keep_their_queues_in_a_priority_topic() {
+    let (old, node) = (Node::start(), Node::start());
+    old.run(
+        "ledgermq topic create t --type fifo --queues 4
+         for group in a b c d e f; do ledgermq send t --message-group $group --body $group; done
+         ledgermq topic update t --type priority",
+    );
+    let queues = |node: &Node| node.run("ledgermq topic export t | jq -c '[.body, .queue]' | sort");
+    let before = queues(&old);
+    let (_data, salvage) = stopped(old);
+    node.run(&format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT"));
+    assert_eq!(queues(&node), before);
+}
+
+#[test]
+fn a_salvage_warns_of_another_type_and_leaves_an_empty_copy_to_its_mirror() {
+    let (old, node, source) = (Node::start(), Node::start(), Node::start());
+    source.run("ledgermq topic create copied");
+    let from = source.run("echo $LEDGERMQ_ENDPOINT");
+    old.run(&format!("ledgermq mirror create dr --topics copied --from {from}"));
+    until("the copy", || old.run("ledgermq topic list").contains("copied"));
+    old.run("ledgermq send urgent --body fire --priority 1");
+    node.run("ledgermq topic create urgent");
+    let (_data, salvage) = stopped(old);
+    let warning = "topic urgent had the type priority, and has the type normal at the target";
+    node.fails(0, &format!("{salvage} --endpoint $LEDGERMQ_ENDPOINT"), &[warning]);
+    assert!(!node.run("ledgermq topic list").contains("copied"));
+}

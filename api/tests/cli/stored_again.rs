@@ -95,4 +95,12 @@ fn an_export_returns_to_a_topic_of_its_type_with_the_messages_of_earlier_types()
     node.run("grep plain rows > plain; ledgermq topic update t --type fifo; ledgermq topic export t | grep plain > old");
     node.fails(1, "ledgermq topic import fifo --from-file plain --new-ids", &["accepts FIFO"]);
     node.fails(1, "ledgermq send fifo --from-file old", &["accepts FIFO"]);
+    node.run(
+        "ledgermq topic create compacted --compact; grep urgent rows | jq -c '.keys = [\"k\"]' > urgent",
+    );
+    node.fails(
+        1,
+        "ledgermq topic import compacted --from-file urgent",
+        &["from an earlier type of its topic"],
+    );
 }

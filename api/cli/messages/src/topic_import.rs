@@ -34,6 +34,10 @@ use super::send::transaction::{end_transaction, is_left_open};
 use super::stored::{Description, StoredTopic};
 use super::work_file::with_suffix;
 
+/// The way out if a topic refuses a line that has [`terminal::other_type::OTHER_TYPE`].
+const OTHER_TYPE_ADVICE: &str = "this line is from an earlier type of its topic. To store it, use upgraded nodes, a user with `create` or \
+    `update` on the topic, and a topic that is neither compacted nor lite. Or add its number to --skip-lines";
+
 /// A message that was due this long ago is due for the broker, too, even if its clock is behind.
 const CLOCKS_APART_MS: i64 = 5_000;
 
@@ -246,15 +250,23 @@ impl Import<'_> {
             let is_half =
                 self.found.as_ref().is_some_and(|it| it.topic.r#type() == admin::TopicType::Transaction);
             let facts: Vec<_> = rows.iter().map(|row| (row.line, row.record.due)).collect();
+            let has_other_type: Vec<bool> = rows.iter().map(|row| row.record.has_other_type).collect();
             let content = content_of(rows.iter().map(|row| &row.record));
             let messages = rows.into_iter().map(|row| self.message(row.record, is_half)).collect();
             let sent_as = if is_half { Content::Exported } else { content };
             let all =
                 send_until_refused(&self.producer, messages, sent_as, timeout).await.map_err(|unsent| {
-                    let (line, _) = facts[unsent.stored.iter().position(Option::is_none).unwrap_or(0)];
+                    let refused = unsent.stored.iter().position(Option::is_none).unwrap_or(0);
+                    let (line, _) = facts[refused];
                     self.note_refused(line);
-                    with_advice(unsent.error, content, |error| Failure::topic_error(error, name))
-                        .reworded(|text| format!("line {line} of {}: {text}", self.input.name))
+                    let is_conflict = unsent.error.code() == Some(v2::Code::MessagePropertyConflictWithType);
+                    let failure = match is_conflict && has_other_type[refused] {
+                        true => Failure::topic_error(unsent.error, name).advise(OTHER_TYPE_ADVICE),
+                        false => {
+                            with_advice(unsent.error, content, |error| Failure::topic_error(error, name))
+                        }
+                    };
+                    failure.reworded(|text| format!("line {line} of {}: {text}", self.input.name))
                 })?;
             warn_of_doubles(&all, self.window);
             let open: Vec<&Sent> = all.iter().filter(|sent| is_half && is_left_open(&sent.entry)).collect();

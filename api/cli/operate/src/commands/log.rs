@@ -79,8 +79,9 @@ The file has a JSON object for each message, queue by queue, in the order of the
 Messages that were trimmed and acknowledged, rolled back or recalled are not copied. After a damaged entry, the file \
 also gets replaced and rolled-back messages, before the queues.
 
---endpoint creates all topics, or with --group those of its messages, with their settings except --retention-bytes. It sends the \
-queued, trimmed and delayed messages in order, with their message ids, whatever the type and the rate limits of their topics are. \
+--endpoint creates all topics, or with --group those of its messages, with their settings except --retention-bytes, --tier and \
+--read-only. It leaves out the empty copies of mirrors. It sends the queued, trimmed and delayed messages in order, with their message \
+ids, whatever the type and the rate limits of their topics are. \
 Messages with the state dead_letter, in_transaction or replaced are not sent: use --to as well. Consumer groups start again and \
 get every message; with --unacked, only those that one of them has not acknowledged are copied. Before any consumer \
 starts, subscribe each consumer group at the target with `ledgermq group subscribe GROUP TOPIC --from first`.

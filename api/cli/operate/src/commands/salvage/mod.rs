@@ -3,6 +3,7 @@
 mod file;
 mod keys;
 mod lost;
+mod not_sent;
 mod send;
 mod twins;
 

@@ -10,7 +10,6 @@ use machine::catalog::{Catalog, Topic, TopicType};
 use machine::rules::names::owner;
 use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
 use raft::salvage::{MessageState, Salvaged, fingerprint};
-use serde_json::{Value, json};
 use store::record::MessageRecord;
 use terminal::ask;
 use terminal::exit::Failure;
@@ -21,6 +20,7 @@ use wire::properties::TIMER_KEY;
 
 use super::REPEAT_DOUBLES;
 use super::keys::{KeyChecks, key_hash};
+use super::not_sent::NotSent;
 use super::twins::Twins;
 
 /// Maximum messages in one call, and maximum bytes of their records. A larger record is sent alone.
@@ -31,104 +31,12 @@ const QUEUES: u32 = 8;
 /// Maximum rejected messages that are listed.
 const REFUSALS_SHOWN_MAX: usize = 100;
 
-/// Messages that were not sent.
-#[derive(Debug, Default)]
-pub(super) struct NotSent {
-    dead_letters: u64,
-    /// It is unknown whether these would have been committed.
-    in_transactions: u64,
-    /// The cluster may have refused the messages that replaced these timers.
-    replaced_timers: u64,
-    /// Their keys have newer values, or were deleted.
-    outdated: u64,
-    /// Their keys have values at the broker that may be newer.
-    order_unknown: u64,
-    /// Other delayed messages wait at the broker with their timer keys.
-    timer_key_taken: u64,
-    refused: u64,
-    /// The broker's errors for the first rejected messages, by message id.
-    refusals: BTreeMap<String, String>,
-}
-
-impl NotSent {
-    /// The counter for a message that is not sent. `None`: it is sent. `topic`: its topic, if the catalog has it.
-    fn counter(
-        &mut self,
-        state: &MessageState,
-        record: &MessageRecord,
-        topic: Option<&Topic>,
-    ) -> Option<&mut u64> {
-        match state {
-            MessageState::DeadLetter { .. } => Some(&mut self.dead_letters),
-            MessageState::InTransaction => Some(&mut self.in_transactions),
-            MessageState::Replaced => Some(&mut self.replaced_timers),
-            MessageState::Unknown if record.half => Some(&mut self.in_transactions),
-            // Compaction has removed it from its queue. A consumer group still had it.
-            MessageState::Trimmed if topic.is_some_and(|topic| topic.settings.is_compacted()) => {
-                Some(&mut self.outdated)
-            }
-            MessageState::Queued | MessageState::Trimmed | MessageState::Delayed | MessageState::Unknown => {
-                None
-            }
-        }
-    }
-
-    /// Whether consumers may still need some of them.
-    pub(super) fn are_needed(&self) -> bool {
-        self.dead_letters + self.in_transactions + self.replaced_timers + self.rejected() > 0
-    }
-
-    /// The messages that the broker did not store, although they may not be outdated.
-    fn rejected(&self) -> u64 {
-        self.order_unknown + self.timer_key_taken + self.refused
-    }
-
-    /// Why the command fails, if it does.
-    pub(super) fn error(&self) -> Option<String> {
-        let (refused, for_keys) = (self.refused, self.order_unknown + self.timer_key_taken);
-        let reasons = [
-            (refused > 0).then(|| format!("the broker rejected {refused} messages")),
-            (for_keys > 0)
-                .then(|| format!("{for_keys} messages were left out because their keys are in use")),
-        ];
-        reasons.into_iter().flatten().reduce(|first, second| format!("{first}, and {second}"))
-    }
-
-    /// `are_keys_checked`: whether the broker has looked up the keys. Otherwise the counts that depend on them are unknown.
-    pub(super) fn value(&self, are_keys_checked: bool) -> Value {
-        let known = |count: u64| are_keys_checked.then_some(count);
-        json!({
-            "dead_letters": self.dead_letters, "in_transactions": self.in_transactions, "outdated": self.outdated,
-            "order_unknown": known(self.order_unknown), "timer_key_taken": known(self.timer_key_taken),
-            "replaced_timers": self.replaced_timers, "refused": self.refused, "refusals": self.refusals,
-        })
-    }
-
-    /// Text that follows the number of sent messages.
-    pub(super) fn sentence(&self) -> String {
-        let counts = [
-            (self.dead_letters, "dead letters"),
-            (self.in_transactions, "messages of transactions without a known commit"),
-            (self.replaced_timers, "delayed messages that were replaced after a damaged entry"),
-            (self.outdated, "outdated messages of compacted topics"),
-            (self.order_unknown, "messages of compacted topics whose keys may have newer values there"),
-            (self.timer_key_taken, "delayed messages whose timer keys are in use there"),
-            (self.refused, "messages that the broker rejected"),
-        ];
-        let counts = counts.iter().filter(|(count, _)| *count > 0);
-        let counts: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
-        let refusals = self.refusals.iter().map(|(id, why)| format!("\n  {id}: {why}"));
-        match counts.is_empty() {
-            true => String::new(),
-            false => format!(", but not {}{}", counts.join(", "), refusals.collect::<String>()),
-        }
-    }
-}
-
 /// Sends messages, and creates their topics with the original settings: see [`settings`].
 pub(super) struct Sender {
     broker: Broker,
     topics: ByName<Topic>,
+    /// The names of those that a mirror writes.
+    copies: BTreeSet<String>,
     /// The topics that exist at the broker.
     created: BTreeSet<String>,
     /// Those that are compacted there.
@@ -164,9 +72,11 @@ pub(super) struct Sender {
 
 impl Sender {
     pub(super) fn new(broker: Broker, catalog: &Catalog, timeout: Duration, overwrites: bool) -> Sender {
+        let copies = catalog.topics.values().filter(|topic| catalog.mirror_of(topic).is_some());
         Sender {
             broker,
             topics: catalog.topics.clone(),
+            copies: copies.map(|topic| topic.name.clone()).collect(),
             created: BTreeSet::new(),
             compacted: BTreeSet::new(),
             work_queues: BTreeSet::new(),
@@ -338,7 +248,10 @@ impl Sender {
     /// Creates the topics that got no message. Otherwise their first producer would create them without their settings. All
     /// messages are stored by now, so a failure is only a warning.
     pub(super) async fn create_other_topics(&mut self) {
-        let is_wanted = |name: &String| owner(name).is_none() && !self.created.contains(name);
+        // A new mirror would not copy a topic that exists.
+        let is_wanted = |name: &String| {
+            owner(name).is_none() && !self.created.contains(name) && !self.copies.contains(name)
+        };
         let others: Vec<_> = self.topics.values().map(|topic| topic.name.clone()).filter(is_wanted).collect();
         let mut others = others.into_iter();
         while let Some(name) = others.next() {
@@ -377,8 +290,16 @@ impl Sender {
                 settings: None,
             },
         };
-        let broker = &self.broker;
-        let settings = ask!(broker.create_topic(request))?.topic.and_then(|topic| topic.settings);
+        let (broker, wanted) = (&self.broker, request.r#type());
+        let found = ask!(broker.create_topic(request))?.topic.unwrap_or_default();
+        if first.is_some() && self.topics.contains_key(name) && !accepts_all_of(found.r#type(), wanted) {
+            let [found, wanted] = [found.r#type(), wanted].map(|kind| format!("{kind:?}").to_lowercase());
+            note(&format!(
+                "warning: topic {name} had the type {wanted}, and has the type {found} at the target. Its consumers there can get kinds \
+                 of messages that they do not expect"
+            ));
+        }
+        let settings = found.settings;
         if settings.as_ref().is_some_and(|settings| settings.keep_unacknowledged()) {
             self.work_queues.insert(name.to_owned());
         }
@@ -440,47 +361,15 @@ fn kind_for(record: &MessageRecord) -> TopicType {
     }
 }
 
+/// Whether a topic of the type `target` accepts every message that one of the type `source` does.
+fn accepts_all_of(target: admin::TopicType, source: admin::TopicType) -> bool {
+    use admin::TopicType::{Lite, Mixed, Priority};
+    target == source || target == Mixed && !matches!(source, Lite | Priority)
+}
+
 /// A size limit is left out. The salvage adds trimmed messages that consumers still need, and can change the queues of messages.
 fn settings(topic: &Topic) -> admin::TopicSettings {
     let copied = topic.settings.clone().for_copy();
     let settings = machine::settings::TopicSettings { broker_group: None, retention_bytes: None, ..copied };
     machine::convert_topic_settings!(settings => admin::TopicSettings)
-}
-
-#[cfg(test)]
-mod tests {
-    use machine::names::{RaftGroupId, TopicId};
-    use machine::settings::TopicSettings;
-
-    use super::*;
-
-    #[test]
-    fn a_message_that_is_left_out_for_its_key_is_rejected_unless_it_is_outdated() {
-        let not_sent = NotSent { outdated: 1, order_unknown: 2, timer_key_taken: 4, ..NotSent::default() };
-        assert_eq!(not_sent.rejected(), 6);
-        assert_eq!(not_sent.error().unwrap(), "6 messages were left out because their keys are in use");
-        assert!(not_sent.value(false)["timer_key_taken"].is_null());
-    }
-
-    #[test]
-    fn a_deleted_key_of_a_compacted_topic_does_not_come_back() {
-        let topic = |compact| Topic {
-            id: TopicId(1),
-            name: "prices".to_owned(),
-            kind: TopicType::Normal,
-            queues: vec![RaftGroupId(1)],
-            created_ms: 0,
-            revision: 0,
-            settings: TopicSettings { compact, ..TopicSettings::default() },
-            spread: 0,
-            mapping: Default::default(),
-        };
-        let mut not_sent = NotSent::default();
-        let mut is_sent = |state: MessageState, compact| {
-            not_sent.counter(&state, &MessageRecord::default(), Some(&topic(compact))).is_none()
-        };
-        assert!(!is_sent(MessageState::Trimmed, Some(true)));
-        assert!(is_sent(MessageState::Queued, Some(true)));
-        assert!(is_sent(MessageState::Trimmed, None), "a consumer group has not acknowledged it");
-    }
 }
