@@ -75,6 +75,18 @@ pub struct CursorPlace {
     pub retried: Vec<u64>,
 }
 
+impl CursorPlace {
+    /// The length of its longer list, which counts towards the size of an answer.
+    pub fn listed(&self) -> usize {
+        self.unacked.len().max(self.retried.len())
+    }
+
+    /// The highest offset of a retried dead letter that is unread.
+    pub fn last_unread_retry(&self) -> Option<u64> {
+        self.retried.last().copied().filter(|last| *last >= self.next)
+    }
+}
+
 /// A half message whose transaction is open, or expired recently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionPlace {

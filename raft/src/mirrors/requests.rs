@@ -34,7 +34,7 @@ impl Requests {
     }
 }
 
-/// Answers [`machine::query::Query::Cursors`]. With fewer than [`MIRROR_UNACKED_AT_ONCE`] unacked messages in all, no cursor is cut.
+/// Answers [`machine::query::Query::Cursors`]. With fewer than [`MIRROR_UNACKED_AT_ONCE`] listed messages in all, no cursor is cut.
 pub(crate) fn cursor_places(
     group: &Group,
     queues: &[QueueKey],
@@ -43,12 +43,12 @@ pub(crate) fn cursor_places(
     let replica = group.replica();
     let machine = replica.broker();
     let mut places = Vec::new();
-    let mut unacked = 0;
+    let mut listed = 0;
     for queue in queues {
         for consumer in consumers {
-            let max = if unacked < MIRROR_UNACKED_AT_ONCE { UNACKED_MAX } else { MIRROR_UNACKED_CUT };
+            let max = if listed < MIRROR_UNACKED_AT_ONCE { UNACKED_MAX } else { MIRROR_UNACKED_CUT };
             let Some(place) = machine.cursor_place(*consumer, *queue, max) else { continue };
-            unacked += place.unacked.len();
+            listed += place.listed();
             places.push(place);
         }
     }

@@ -131,6 +131,22 @@ impl<T: TableStore> Machine<T> {
         passed.end.saturating_sub(passed.start) - still_open as u64 + acked as u64
     }
 
+    /// Whether a consumer group still has a place that was copied, with its unread retries. A copied cursor stops at the end of the
+    /// copy, and its subscription can be deleted here. The mirror then copies the place again.
+    pub fn has_reached(
+        &self,
+        consumer: ConsumerGroupId,
+        queue: QueueKey,
+        place: Option<&CursorPlace>,
+    ) -> bool {
+        let here = self.queue_place(queue, Some(consumer));
+        let is_retried =
+            |offset| self.cursors.get(&CursorKey { consumer, queue }).is_some_and(|it| it.is_retried(offset));
+        here.begun
+            && place
+                .is_none_or(|it| it.next <= here.state.next && it.last_unread_retry().is_none_or(is_retried))
+    }
+
     /// The progress of a consumer group in a queue, for a mirror of this cluster; `None` if it has no cursor there. With
     /// more than `max` unacked messages, the place is that of the first one that is left out. The place is never in a gap: a
     /// copy would count the offsets of that gap as messages that it lacks. A compacted topic is the exception: its copy can have a

@@ -324,6 +324,19 @@ fn a_copy_keeps_a_retried_message_that_is_unread_at_the_source() {
 }
 
 #[test]
+fn a_place_is_copied_again_until_the_copy_has_its_unread_retries() {
+    let mut target = Target::new();
+    target.append(0, &[0], 1);
+    let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next: 0, unacked: vec![], retried: vec![2] };
+    let has_reached = |target: &Target| target.0.machine.has_reached(CONSUMER, QUEUE, Some(&place));
+    target.one(encode_mirror_cursor(&place, false, FeatureLevel::NEWEST));
+    target.append(1, &[1, 2], 3);
+    assert!(!has_reached(&target), "the message came after the place");
+    target.one(encode_mirror_cursor(&place, false, FeatureLevel::NEWEST));
+    assert!(has_reached(&target));
+}
+
+#[test]
 fn after_a_promotion_no_commit_erases_a_retried_message_of_the_source() {
     let dead_letters = QueueKey { topic: TopicId(99), number: 0 };
     for (retried, pulled_from, buried) in [(vec![1], 1, 0), (vec![1], 3, 1), (vec![], 3, 0)] {

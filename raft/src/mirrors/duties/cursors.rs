@@ -79,10 +79,8 @@ pub(super) async fn follow(duties: &Duties, group: &Group, name: &str, client: &
             if std::mem::replace(&mut level, catalog.feature_level) != catalog.feature_level {
                 copied = Copied::default();
             }
-            // A cursor stops at the end of the copy, and its subscription can be deleted here. Both are copied again.
             copied.cursors.retain(|(consumer, queue), place| {
-                let here = group.replica().broker().queue_place(*queue, Some(*consumer));
-                here.begun && place.as_ref().is_none_or(|place| place.next <= here.state.next)
+                group.replica().broker().has_reached(*consumer, *queue, place.as_ref())
             });
             let mut reason = None;
             for queues in queues_of(catalog, mirror, group.id).chunks(MIRROR_CURSOR_QUEUES) {

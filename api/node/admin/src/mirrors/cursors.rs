@@ -65,7 +65,7 @@ pub(crate) async fn cursors(
     }
     let complete = found.iter().all(Result::is_ok) && resolved.iter().all(|topic| topic.refusal.is_empty());
     let is_whole = |places: &Vec<CursorPlace>| {
-        places.iter().map(|it| it.unacked.len()).sum::<usize>() < MIRROR_UNACKED_AT_ONCE
+        places.iter().map(CursorPlace::listed).sum::<usize>() < MIRROR_UNACKED_AT_ONCE
     };
     let whole = catalog.feature_level >= FeatureLevel::WHOLE_CURSORS && found.iter().flatten().all(is_whole);
     let subscribed = found.iter().flatten().flatten().map(|it| (it.consumer, it.queue.topic)).collect();
