@@ -82,3 +82,13 @@ fn a_reset_counts_no_message_as_skipped_that_it_still_delivers() {
         assert_eq!(skipped(&format!("gaps --queue 0 --to-offset {offset}")), expected, "{offset}");
     }
 }
+
+#[test]
+fn a_retried_message_that_a_reset_has_brought_back_passes_every_filter() {
+    for filter in ["--tag other", "--sql \"city = 'Rome'\""] {
+        let node = node_with_a_dead_letter();
+        node.run("ledgermq dlq retry mail --all; ledgermq group reset-offset mail jobs --from first --yes");
+        let received = node.json(&format!("ledgermq receive jobs -g mail --wait 60s {filter}"));
+        assert_eq!(received["body"], "job", "{filter}");
+    }
+}

@@ -300,8 +300,9 @@ impl Tally {
         let next = if self.full > 0 {
             "repeat the command when the consumers have caught up"
         } else if self.not_subscribed > 0 {
-            "if the subscription was deleted, run `ledgermq group subscribe`, and repeat the command. Or use `ledgermq dlq resend`, \
-             which gives them to every consumer group of the topic, or save them with `ledgermq dlq export`"
+            "if the subscription was deleted, run `ledgermq group subscribe` or let a consumer receive from that queue, and repeat \
+             the command. Or use `ledgermq dlq resend`, which gives them to every consumer group of the topic, or save them with \
+             `ledgermq dlq export`"
         } else if self.topic_gone + self.compacted + self.expired > 0 {
             "save them with `ledgermq dlq export`, then remove them with `ledgermq dlq discard`"
         } else {

@@ -1,6 +1,7 @@
 //! Queries of the leader that write nothing to the log and do not change the machine.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use store::tables::queues::consume_queue::{Block, Entry};
@@ -121,6 +122,13 @@ impl<T: TableStore> Machine<T> {
     pub fn would_take(&self, receive: &Receive, queue: QueueKey, offset: u64, order_hash: u64) -> bool {
         let cursor = self.cursors.get(&CursorKey { consumer: receive.consumer, queue });
         cursor.is_some_and(|cursor| cursor.has_room_for(receive, offset, order_hash))
+    }
+
+    /// Whether a receive would lease or park a retried dead letter among unread messages that its filter does not want.
+    pub fn would_take_retry(&self, receive: &Receive, queue: QueueKey, unwanted: Range<u64>) -> bool {
+        let cursor = self.cursors.get(&CursorKey { consumer: receive.consumer, queue });
+        let first = cursor.and_then(|cursor| cursor.unread_retries.range(unwanted).next());
+        first.is_some_and(|(offset, order_hash)| self.would_take(receive, queue, *offset, *order_hash))
     }
 
     /// Entries of a queue from offset `from` on: at most `max`, and only those of one block. `None` if the queue does not

@@ -153,7 +153,10 @@ pub fn scan(
         let taken = range.matches.front().is_some_and(|(offset, order_hash)| {
             group.replica().broker().would_take(receive, queue, *offset, *order_hash)
         });
-        scan.due |= taken || range.skipped() >= SQL_SKIPPED_MAX;
+        let unwanted = range.from..range.from + range.skipped();
+        scan.due |= taken
+            || range.skipped() >= SQL_SKIPPED_MAX
+            || group.replica().broker().would_take_retry(receive, queue, unwanted);
         // A command has only verdicts that a receive can use. By priority that can be those of any queue.
         if range.to > range.from && (matched < max || receive.rules.by_priority) {
             matched += range.matches.len();

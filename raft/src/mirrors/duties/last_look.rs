@@ -182,6 +182,8 @@ fn last_place(
 ) -> Option<LastPlace> {
     let (mut place, _) = queues.here(std::slice::from_ref(cursor)).next()?;
     let lapsed = lapsed.get(&place.queue).copied().unwrap_or(0);
+    // A retried message does not lapse, even if it is unread.
+    place.unacked.extend(cursor.retried.iter().filter(|offset| (place.next..lapsed).contains(*offset)));
     place.next = place.next.max(lapsed);
     place.unacked.retain(|offset| *offset >= lapsed || cursor.retried.binary_search(offset).is_ok());
     let catalog = queues.catalog;

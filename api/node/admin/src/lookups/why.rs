@@ -245,7 +245,7 @@ impl Case<'_> {
         if let Some(sentence) = self.outlived(state.now_ms).filter(|_| !state.is_retried) {
             return reason("expired", sentence);
         }
-        if let Some(sentence) = self.excluded() {
+        if let Some(sentence) = self.excluded().filter(|_| !state.is_retried) {
             return reason("filtered", sentence);
         }
         // Without a copied start, a consumer group can begin earlier in a copy than its settings say.
