@@ -48,17 +48,14 @@ pub(super) async fn store(
             }
         }
         counts = keys.counts;
+        if messages.is_empty() {
+            return Ok(counts);
+        }
     }
-    // A half message gets its place in the queue at its commit. So no other kind of message may be stored before that commit.
-    while let Some(first) = messages.first() {
-        let alike = messages.iter().take_while(|it| it.record.half == first.record.half).count();
-        let run = messages.drain(..alike).collect();
-        for SendResult { message_id, outcome } in producer.send(run, None).await? {
-            if let Some(transaction) = outcome?.transaction() {
-                broker
-                    .end_transaction(caller, transaction, &message_id, Resolution::Commit, deadline)
-                    .await?;
-            }
+    for SendResult { message_id, outcome } in producer.send(messages, None).await? {
+        // An interrupted salvage into an older node can have left its transaction open.
+        if let Some(transaction) = outcome?.transaction() {
+            broker.end_transaction(caller, transaction, &message_id, Resolution::Commit, deadline).await?;
         }
     }
     Ok(counts)
@@ -71,6 +68,8 @@ fn new_message(message: &SalvagedMessage, was_accepted: bool) -> Result<NewMessa
     let properties = std::mem::take(&mut record.properties).into_iter().filter(|(name, _)| name != PLACE);
     let (reserved, properties) = properties.partition(|(name, _)| is_reserved(name) || name == SHARDING_KEY);
     Ok(NewMessage {
+        // A commit of its own would put the message behind the later ones of its call.
+        is_committed: record.half,
         record: MessageRecord { properties, ..record },
         reserved,
         queue: Some(message.queue),
