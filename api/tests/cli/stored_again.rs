@@ -104,3 +104,14 @@ fn an_export_returns_to_a_topic_of_its_type_with_the_messages_of_earlier_types()
         &["from an earlier type of its topic"],
     );
 }
+
+#[test]
+fn imported_messages_from_before_a_topic_had_priorities_get_the_lowest_one() {
+    let node = Node::start();
+    node.run(
+        "ledgermq topic create t --queues 1; ledgermq send t --body old --count 8; ledgermq topic update t --type priority
+         ledgermq topic export t > rows; ledgermq topic create copy --type priority
+         ledgermq topic import copy --from-file rows --new-ids",
+    );
+    assert_eq!(node.json("ledgermq topic describe copy")["queues"][0]["messages"], 8);
+}

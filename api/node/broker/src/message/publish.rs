@@ -77,6 +77,10 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
     let business_key = business_key_of_new(message, &topic.settings);
     let queues = topic.queues.len() as u32;
     let key = record.keys.first().filter(|_| topic.settings.is_compacted());
+    // The order of a message from an earlier type of its topic must outlast a change back to that type.
+    let keeps_place = message.may_have_other_type
+        && record.priority.is_none()
+        && (order_hash != 0 || message.queue.is_some());
 
     let number = match (&record.lite_topic, topic.kind) {
         // Any queue of the broker group: the lite topic has its own queue there.
@@ -86,11 +90,8 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
         }
         // A key must stay in one broker group when the topic gets more queues, and in a copy of the topic.
         (None, _) if timer_key.is_some() => 0,
-        // Each queue is a priority level. The last queue also gets all higher priorities. A message from an earlier type of the topic
-        // gets the queue that it had then, which keeps its order.
-        (None, TopicType::Priority) if record.priority.is_some() || !message.may_have_other_type => {
-            record.priority.unwrap_or(0).min(queues - 1)
-        }
+        // Each queue is a priority level. The last queue also gets all higher priorities.
+        (None, TopicType::Priority) if !keeps_place => record.priority.unwrap_or(0).min(queues - 1),
         (None, _) if order_hash != 0 => topic.queue_of(order_hash),
         (None, _) => match (key, message.queue) {
             // All messages of a key must be in one queue.
