@@ -1,10 +1,12 @@
-//! SQL filters while the leader changes.
+//! SQL filters while the leader changes, and while a queue is blocked.
 
 use machine::catalog::TopicType;
+use machine::limits::PARKED_MAX;
 use machine::names::RaftGroupId;
 use machine::request::{Filter, Publish, Receive};
 use store::record::MessageRecord;
 use testkit::{Cluster, test_deadline};
+use tokio::time::Instant;
 
 use crate::in_process_cluster::traffic::{id_of, message, receive};
 
@@ -47,4 +49,29 @@ async fn a_sql_filter_goes_on_where_the_leader_before_stopped() {
         }
     }
     assert_eq!(came, wanted, "expected each matching message once, and no others");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn matches_that_wait_for_their_message_group_hold_up_no_other_queue() {
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Fifo, 2).await;
+    let consumer = cluster.consumer("workers", true).await;
+    let messages = cluster.node(1).messages();
+    let publish = async |publishes| {
+        for published in messages.publish_to(publishes, test_deadline()).await {
+            published.expect("committed");
+        }
+    };
+    let receive_by = async |attempt, max, wait_until| {
+        let filter = Filter::Sql("missing IS NULL".to_owned());
+        let request = Receive { filter, max, ..receive(&topic, &consumer, RaftGroupId(1), attempt) };
+        let batch = messages.receive(request, wait_until, test_deadline()).await.expect("an answer");
+        batch.iter().map(id_of).collect::<Vec<_>>()
+    };
+    publish((0..PARKED_MAX + 100).map(|n| message(&topic, 0, &format!("a{n}"), Some("a"))).collect()).await;
+    assert_eq!(receive_by(1, 1, test_deadline()).await, ["a0"]);
+    // This receive parks the followers of the leased message, until the queue has no more room for them.
+    assert_eq!(receive_by(2, 32, Instant::now()).await, [""; 0]);
+    publish(vec![message(&topic, 1, "b", Some("b"))]).await;
+    assert_eq!(receive_by(3, 32, test_deadline()).await, ["b"]);
 }

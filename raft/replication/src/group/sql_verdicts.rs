@@ -154,12 +154,15 @@ pub fn scan(
             group.replica().broker().would_take(receive, queue, *offset, *order_hash)
         });
         let unwanted = range.from..range.from + range.skipped();
-        scan.due |= taken
+        let is_due = taken
             || range.skipped() >= SQL_SKIPPED_MAX
             || group.replica().broker().would_take_retry(receive, queue, unwanted);
-        // A command has only verdicts that a receive can use. By priority that can be those of any queue.
-        if range.to > range.from && (matched < max || receive.rules.by_priority) {
-            matched += range.matches.len();
+        scan.due |= is_due;
+        // A command has only verdicts that a receive can use. By priority that can be those of any queue. Matches that wait for room
+        // must not displace those of a later queue: the receive would be due again at once, for ever.
+        let is_usable = matched < max && (is_due || range.matches.is_empty());
+        if range.to > range.from && (is_usable || receive.rules.by_priority) {
+            matched += if taken { range.matches.len() } else { 0 };
             scan.verdicts.push(range.verdict(*number));
         }
     }
