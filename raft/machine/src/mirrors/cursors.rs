@@ -140,8 +140,9 @@ impl<T: TableStore> Machine<T> {
         place: Option<&CursorPlace>,
     ) -> bool {
         let here = self.queue_place(queue, Some(consumer));
-        let is_retried =
-            |offset| self.cursors.get(&CursorKey { consumer, queue }).is_some_and(|it| it.is_retried(offset));
+        let key = CursorKey { consumer, queue };
+        // Only a cursor that follows the source can get a mark.
+        let is_retried = |offset| !self.follows_source(key) || self.cursors[&key].is_retried(offset);
         here.begun
             && place
                 .is_none_or(|it| it.next <= here.state.next && it.last_unread_retry().is_none_or(is_retried))
