@@ -35,7 +35,8 @@ fn a_list_of_dead_letters_says_that_it_is_cut() {
 #[test]
 fn a_retry_after_a_deleted_subscription_needs_only_a_new_one() {
     let node = node_with_a_dead_letter();
-    node.run("ledgermq group delete-subscription mail jobs --yes");
+    // No consumer that leases reads this topic, so a retry must not go there.
+    node.run("ledgermq topic create %RETRY%mail; ledgermq group delete-subscription mail jobs --yes");
     let retry = "ledgermq dlq retry mail --all";
     node.fails(1, retry, &["ledgermq group subscribe"]);
     node.run("ledgermq group subscribe mail jobs --from last --yes");

@@ -333,6 +333,9 @@ pub enum ResendResult {
     Full,
     /// Its time to live has ended, so it would not be delivered.
     Expired,
+    /// Its consumer group has leased from its original queue, but has no subscription there now. Unlike after
+    /// [`ResendResult::NotLeasing`], a copy in the topic of its retries would reach no consumer.
+    Unsubscribed,
 }
 
 /// A request for a list of dead letters.

@@ -13,7 +13,6 @@ const RETRY: u8 = 1;
 const NOTE_RETRIED: u8 = 2;
 const DISCARD: u8 = 3;
 const RETRY_OUTLIVING: u8 = 4;
-const RETRY_WITHOUT_TOPIC: u8 = 5;
 
 /// What [`Command::HandleDeadLetters`] does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,8 +26,6 @@ pub enum LetterAction {
         /// Whether a [`Command::Commit`] makes them dead letters again, and they outlast the time to live. Needs
         /// [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
         outlives_commits: bool,
-        /// Whether the consumer group has no topic of retries, so that its cursors are the only way. Needs `outlives_commits`.
-        lacks_retry_topic: bool,
     },
     /// Marks them as retried: the edge has stored them in the topic of their consumer group's retries.
     NoteRetried,
@@ -71,12 +68,8 @@ pub fn encode_handle_dead_letters(queue: QueueKey, offsets: &[u64], action: &Let
     put_varint(&mut out, offsets.len() as u64);
     offsets.iter().for_each(|offset| put_varint(&mut out, *offset));
     match action {
-        LetterAction::Retry { fifo, times_to_live, outlives_commits, lacks_retry_topic } => {
-            let how = match (outlives_commits, lacks_retry_topic) {
-                (false, _) => RETRY,
-                (true, false) => RETRY_OUTLIVING,
-                (true, true) => RETRY_WITHOUT_TOPIC,
-            };
+        LetterAction::Retry { fifo, times_to_live, outlives_commits } => {
+            let how = if *outlives_commits { RETRY_OUTLIVING } else { RETRY };
             out.extend_from_slice(&[how, u8::from(*fifo)]);
             put_varint(&mut out, times_to_live.len() as u64);
             for (topic, ttl_ms) in times_to_live {
@@ -131,12 +124,11 @@ fn acknowledge_and_publish(reader: &mut Reader<'_>, body: &Bytes, start: usize) 
 
 fn action(reader: &mut Reader<'_>) -> Option<LetterAction> {
     match reader.u8()? {
-        how @ (RETRY | RETRY_OUTLIVING | RETRY_WITHOUT_TOPIC) => {
+        how @ (RETRY | RETRY_OUTLIVING) => {
             let fifo = reader.u8()? != 0;
             let each = (0..reader.varint()?).map(|_| Some((TopicId(reader.varint32()?), reader.varint()?)));
             let times_to_live = each.collect::<Option<_>>()?;
-            let (outlives_commits, lacks_retry_topic) = (how != RETRY, how == RETRY_WITHOUT_TOPIC);
-            Some(LetterAction::Retry { fifo, times_to_live, outlives_commits, lacks_retry_topic })
+            Some(LetterAction::Retry { fifo, times_to_live, outlives_commits: how == RETRY_OUTLIVING })
         }
         NOTE_RETRIED => Some(LetterAction::NoteRetried),
         DISCARD => Some(LetterAction::Discard),
@@ -163,11 +155,10 @@ mod tests {
     #[test]
     fn the_bytes_are_part_of_the_format() {
         let (queue, consumer) = (QUEUE, ConsumerGroupId(3));
-        let retry = |outlives_commits, lacks_retry_topic| LetterAction::Retry {
+        let retry = |outlives_commits| LetterAction::Retry {
             fifo: true,
             times_to_live: vec![(TopicId(4), 5)],
             outlives_commits,
-            lacks_retry_topic,
         };
         let handle = |action: LetterAction| {
             let bytes = encode_handle_dead_letters(queue, &[7, 9], &action);
@@ -180,9 +171,8 @@ mod tests {
                 "040000001b010207",
             ),
             ((encode_purge(queue, 7), Command::Purge { queue, first: 7 }), "040000001c010207"),
-            (handle(retry(false, false)), "0b0000001d01020207090101010405"),
-            (handle(retry(true, false)), "0b0000001d01020207090401010405"),
-            (handle(retry(true, true)), "0b0000001d01020207090501010405"),
+            (handle(retry(false)), "0b0000001d01020207090101010405"),
+            (handle(retry(true)), "0b0000001d01020207090401010405"),
             (handle(LetterAction::NoteRetried), "070000001d010202070902"),
             (handle(LetterAction::Discard), "070000001d010202070903"),
             ((encode_allow_deliveries(consumer, 300, 6), allow), "050000002003ac0206"),

@@ -52,9 +52,8 @@ impl<T: TableStore> Machine<T> {
         if let Some(result) = handled(&row) {
             return Ok(result);
         }
-        if let LetterAction::Retry { fifo, times_to_live, outlives_commits, lacks_retry_topic } = action
-            && let Some(refusal) =
-                self.retry(&row, entry, *fifo, times_to_live, *outlives_commits, *lacks_retry_topic)?
+        if let LetterAction::Retry { fifo, times_to_live, outlives_commits } = action
+            && let Some(refusal) = self.retry(&row, entry, *fifo, times_to_live, *outlives_commits)?
         {
             return Ok(refusal);
         }
@@ -71,11 +70,17 @@ impl<T: TableStore> Machine<T> {
         Ok(result)
     }
 
-    /// Whether a cursor follows a deleted subscription with leases, and neither a client's commit nor a mirror has set it.
-    fn continues_leases(&self, key: CursorKey) -> bool {
-        let Some(cursor) = self.cursors.get(&key) else { return false };
-        let is_committed = cursor.changes.as_ref().is_some_and(|changes| changes.committed.is_some());
-        cursor.last_lease > 0 && !is_committed && !self.mirrored.is_written(key.queue.topic)
+    /// Why a cursor cannot take a retry. The last read decides how the consumer group gets one, even if that read was before the
+    /// deletion of its subscription.
+    fn obstacle_to_retry(&self, key: CursorKey) -> Option<ResendResult> {
+        match self.cursors.get(&key) {
+            Some(cursor) if cursor.is_pulled => Some(ResendResult::NotLeasing),
+            Some(_) if self.has_own_place(key) => None,
+            _ if !self.deleted_subscriptions.has_leased(key) => Some(ResendResult::NotLeasing),
+            // A mirror would overwrite its cursor.
+            Some(_) if !self.mirrored.is_written(key.queue.topic) => None,
+            _ => Some(ResendResult::Unsubscribed),
+        }
     }
 
     /// Puts a dead letter into the cursor that it came from. Returns the reason if that is not possible.
@@ -86,7 +91,6 @@ impl<T: TableStore> Machine<T> {
         fifo: bool,
         times_to_live: &[(TopicId, u64)],
         outlives_commits: bool,
-        lacks_retry_topic: bool,
     ) -> Result<Option<ResendResult>, MachineFailure> {
         let (key, offset) = (CursorKey::of((row.consumer, row.from.0, row.from.1)), row.from_offset);
         if self.is_deleted(key.queue.topic) || self.lite_is_gone(key.queue) {
@@ -95,10 +99,8 @@ impl<T: TableStore> Machine<T> {
         if self.is_compacted(key.queue.topic)? {
             return Ok(Some(ResendResult::Compacted));
         }
-        // A new cursor does not know yet whether a push consumer of RocketMQ 4 waits in a pull. Each of those has a topic of retries.
-        let leases = self.has_own_place(key) || (lacks_retry_topic && self.continues_leases(key));
-        if !leases || self.cursors[&key].is_pulled {
-            return Ok(Some(ResendResult::NotLeasing));
+        if let Some(obstacle) = self.obstacle_to_retry(key) {
+            return Ok(Some(obstacle));
         }
         let original = self.queues.entry(self.progress.tables(), key.queue, offset)?;
         let stored_ms = original.map_or(row.dead_lettered_ms, |(_, stored_ms)| stored_ms);

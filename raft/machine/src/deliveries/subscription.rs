@@ -41,6 +41,11 @@ impl DeletedSubscriptions {
         self.rows.get(&(key.consumer, key.queue.topic)).map_or(0, |row| row.deleted_ms)
     }
 
+    /// Whether the consumer group read the topic by leases until its subscription was deleted.
+    pub(super) fn has_leased(&self, key: CursorKey) -> bool {
+        self.rows.get(&(key.consumer, key.queue.topic)).is_some_and(|row| row.has_leased)
+    }
+
     /// Follows a log time that was set back. Otherwise all commits would be late until it has caught up.
     pub(crate) fn set_back(&mut self, to_ms: u64, batch: &mut Batch) {
         for row in self.rows.values_mut().filter(|row| row.deleted_ms > to_ms) {
@@ -75,8 +80,11 @@ impl<T: TableStore> Machine<T> {
         self.forget_cleared(topic, consumer);
         self.kept_starts.forget(|of, within| (of, within) == (consumer, topic), self.progress.batch());
         let at = |number| CursorKey { consumer, queue: QueueKey { topic, number } };
-        let cursors = self.cursors.range(at(0)..=at(u32::MAX));
-        let last_lease = cursors.map(|(_, cursor)| cursor.last_lease).max();
+        let cursors = || self.cursors.range(at(0)..=at(u32::MAX));
+        let last_lease = cursors().map(|(_, cursor)| cursor.last_lease).max();
+        let has_leased = (self.deleted_subscriptions.has_leased(at(0))
+            || is_dated && cursors().any(|(key, _)| self.has_own_place(*key)))
+            && !cursors().any(|(_, cursor)| cursor.is_pulled);
         // The time is needed without a cursor, too: a late commit would create one.
         if last_lease.is_none() && !is_dated {
             return Outcome::Done;
@@ -86,7 +94,13 @@ impl<T: TableStore> Machine<T> {
             true => self.progress.log_time_ms().saturating_add(1),
             false => self.deleted_subscriptions.deleted_ms(at(0)),
         };
-        let row = DeletedSubscriptionRow { consumer: consumer.0, topic: topic.0, last_lease, deleted_ms };
+        let row = DeletedSubscriptionRow {
+            consumer: consumer.0,
+            topic: topic.0,
+            last_lease,
+            deleted_ms,
+            has_leased,
+        };
         row.put(self.progress.batch());
         self.deleted_subscriptions.rows.insert((consumer, topic), row);
         for key in self.delete_cursors(|key| key.consumer == consumer && key.queue.topic == topic) {

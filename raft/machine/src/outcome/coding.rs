@@ -229,6 +229,7 @@ fn put_resend(out: &mut Vec<u8>, result: &ResendResult) {
         ResendResult::NotLeasing => out.push(6),
         ResendResult::Full => out.push(7),
         ResendResult::Expired => out.push(8),
+        ResendResult::Unsubscribed => out.push(9),
     }
 }
 
@@ -249,6 +250,7 @@ fn resend(reader: &mut Reader<'_>) -> Option<ResendResult> {
         6 => ResendResult::NotLeasing,
         7 => ResendResult::Full,
         8 => ResendResult::Expired,
+        9 => ResendResult::Unsubscribed,
         _ => return None,
     })
 }
@@ -383,6 +385,7 @@ mod tests {
                 ResendResult::NotLeasing,
                 ResendResult::Full,
                 ResendResult::Expired,
+                ResendResult::Unsubscribed,
             ]),
             Outcome::AllPublished(vec![
                 Published { queue, place: MessageLocation::Queued(QueueOffset(5)), duplicate: false },

@@ -154,7 +154,6 @@ impl Model {
                     fifo: consumer == 1,
                     times_to_live: Vec::new(),
                     outlives_commits: true,
-                    lacks_retry_topic: false,
                 };
                 encode_handle_dead_letters(DEAD_LETTERS, &[offset as u64], &action)
             })),

@@ -71,12 +71,7 @@ pub fn command(line: &str) -> Bytes {
                 Vec::from_iter(words.text("ttl").map(|ttl| (queue(&words).topic, time_ms(ttl))));
             handle(
                 &words,
-                &LetterAction::Retry {
-                    fifo: words.has("fifo"),
-                    times_to_live,
-                    outlives_commits: true,
-                    lacks_retry_topic: !words.has("retry-topic"),
-                },
+                &LetterAction::Retry { fifo: words.has("fifo"), times_to_live, outlives_commits: true },
             )
         }
         "note-retried" => handle(&words, &LetterAction::NoteRetried),

@@ -388,6 +388,7 @@ impl Script {
                         ResendResult::Compacted => "compacted".into(),
                         ResendResult::Discarded => "discarded".into(),
                         ResendResult::NotLeasing => "not leasing".into(),
+                        ResendResult::Unsubscribed => "unsubscribed".into(),
                         ResendResult::Full => "full".into(),
                         ResendResult::Expired => "expired".into(),
                     };

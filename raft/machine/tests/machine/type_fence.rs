@@ -94,12 +94,7 @@ fn no_dead_letter_and_no_result_of_a_step_passes_a_fence() {
         .take(&machine::request::Receive { topic: job.topic, ..receive(FIFO, false, &[0], 1) })
         .remove(0);
     let result = encode_short_publish_in(&mut bytes::BytesMut::new(), &ordinary(3));
-    let retry = LetterAction::Retry {
-        fifo: false,
-        times_to_live: Vec::new(),
-        outlives_commits: true,
-        lacks_retry_topic: false,
-    };
+    let retry = LetterAction::Retry { fifo: false, times_to_live: Vec::new(), outlives_commits: true };
     for command in [
         encode_resend(letters, &[0]),
         encode_handle_dead_letters(letters, &[0], &retry),

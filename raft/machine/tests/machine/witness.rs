@@ -264,6 +264,7 @@ impl Witness {
             | ResendResult::Compacted
             | ResendResult::Discarded
             | ResendResult::NotLeasing
+            | ResendResult::Unsubscribed
             | ResendResult::Full
             | ResendResult::Expired => {
                 assert_eq!(self.resent.get(&offset), None, "dead letter {offset} is forgotten");

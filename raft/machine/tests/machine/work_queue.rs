@@ -56,9 +56,7 @@ pub fn work_step() -> impl Strategy<Value = WorkStep> {
             .prop_map(|(id, timer_key, delay_ms, backlog_max)| Sent { id, timer_key, delay_ms, backlog_max })
     };
     let action = prop_oneof![
-        4 => any::<(bool, bool)>().prop_map(|(fifo, lacks_retry_topic)| LetterAction::Retry {
-            fifo, times_to_live: Vec::new(), outlives_commits: true, lacks_retry_topic
-        }),
+        4 => any::<bool>().prop_map(|fifo| LetterAction::Retry { fifo, times_to_live: Vec::new(), outlives_commits: true }),
         1 => Just(LetterAction::Discard),
         1 => Just(LetterAction::NoteRetried),
     ];

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key: 6d | u32 consumer | u32 topic   (big endian)
-//! value: varint last lease | varint deleted ms, unless it is 0
+//! value: varint last lease | varint deleted ms | u8 1 if it has leased; zeros at the end are left out
 //! ```
 //! The cursors are deleted, but lease numbers continue after this one: an old receipt must never fit a new lease.
 
@@ -21,6 +21,8 @@ pub struct DeletedSubscriptionRow {
     pub last_lease: u64,
     /// The first log time at which a commit counts as later than the deletion. It is 0 below feature level 12.
     pub deleted_ms: u64,
+    /// Whether the last reads were leases, not pulls. It is `false` below feature level 12.
+    pub has_leased: bool,
 }
 
 impl DeletedSubscriptionRow {
@@ -28,9 +30,10 @@ impl DeletedSubscriptionRow {
     pub fn put(&self, batch: &mut Batch) {
         let mut value = Vec::with_capacity(10);
         put_varint(&mut value, self.last_lease);
-        if self.deleted_ms != 0 {
+        if self.deleted_ms != 0 || self.has_leased {
             put_varint(&mut value, self.deleted_ms);
         }
+        value.extend(self.has_leased.then_some(1));
         batch.put(&key(self.consumer, self.topic), &value);
     }
 
@@ -42,6 +45,7 @@ impl DeletedSubscriptionRow {
             topic: key_u32(key, 5)?,
             last_lease: reader.varint()?,
             deleted_ms: if reader.is_empty() { 0 } else { reader.varint()? },
+            has_leased: !reader.is_empty() && reader.u8()? != 0,
         };
         (key.len() == 9 && reader.is_empty()).then_some(row)
     }

@@ -270,7 +270,7 @@ fn wire_result(result: request::ResendResult) -> ResendResult {
         Known::TopicGone => (resend_result::Kind::TopicGone, None),
         Known::Compacted => (resend_result::Kind::Compacted, None),
         Known::Discarded => (resend_result::Kind::Discarded, None),
-        Known::NotLeasing => (resend_result::Kind::NotSubscribed, None),
+        Known::NotLeasing | Known::Unsubscribed => (resend_result::Kind::NotSubscribed, None),
         Known::Full => (resend_result::Kind::Full, None),
         Known::Expired => (resend_result::Kind::Expired, None),
     };

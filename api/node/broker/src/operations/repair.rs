@@ -52,13 +52,7 @@ impl Administrator<'_> {
             let topics = catalog.topics.values().filter(|topic| read.contains(&topic.id));
             let times_to_live = topics.filter_map(|topic| Some((topic.id, topic.settings.ttl_ms?))).collect();
             let outlives_commits = catalog.feature_level >= FeatureLevel::PULL_SUBSCRIPTIONS;
-            let lacks_retry_topic = outlives_commits && consumer.retries_in(&catalog).is_none();
-            let action = LetterAction::Retry {
-                fifo: consumer.fifo,
-                times_to_live,
-                outlives_commits,
-                lacks_retry_topic,
-            };
+            let action = LetterAction::Retry { fifo: consumer.fifo, times_to_live, outlives_commits };
             self.node.search().handle_dead_letters(letters, offsets, &action, deadline).await?
         };
         if let Some(retries) = consumer.retries_in(&catalog) {
