@@ -1,8 +1,9 @@
 //! SQL filters while the leader changes, and while a queue is blocked.
 
-use machine::catalog::TopicType;
+use machine::catalog::{StartFrom, TopicType};
+use machine::command::LetterAction;
 use machine::limits::PARKED_MAX;
-use machine::names::RaftGroupId;
+use machine::names::{QueueKey, RaftGroupId};
 use machine::request::{Filter, Publish, Receive};
 use store::record::MessageRecord;
 use testkit::{Cluster, test_deadline};
@@ -74,4 +75,48 @@ async fn matches_that_wait_for_their_message_group_hold_up_no_other_queue() {
     assert_eq!(receive_by(2, 32, Instant::now()).await, [""; 0]);
     publish(vec![message(&topic, 1, "b", Some("b"))]).await;
     assert_eq!(receive_by(3, 32, test_deadline()).await, ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receive_that_ends_at_a_blocked_retry_writes_nothing() {
+    const GROUP: RaftGroupId = RaftGroupId(1);
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Fifo, 1).await;
+    let consumer = cluster.consumer("workers", true).await;
+    let node = cluster.node(1);
+    let receive_by = async |attempt, max, sql: &str, wait_until| {
+        let filter = Filter::Sql(sql.to_owned());
+        let request = Receive { filter, max, ..receive(&topic, &consumer, GROUP, attempt) };
+        node.messages().receive(request, wait_until, test_deadline()).await.expect("an answer")
+    };
+    let followers = (0..=PARKED_MAX).map(|n| message(&topic, 0, &format!("a{n}"), Some("a")));
+    let publishes = followers.chain([message(&topic, 0, "failed", Some("a"))]).collect();
+    for published in node.messages().publish_to(publishes, test_deadline()).await {
+        published.expect("committed");
+    }
+    let failed = receive_by(1, 1, "UNIQ_KEY = 'failed'", test_deadline()).await;
+    let letters = QueueKey { topic: consumer.dead_letters, number: 0 };
+    node.messages().dead_letter(failed[0].receipt, letters, test_deadline()).await.expect("a dead letter");
+    let retry = LetterAction::Retry { fifo: true, times_to_live: Vec::new(), outlives_commits: true };
+    node.search()
+        .handle_dead_letters((GROUP, letters), &[0], &retry, test_deadline())
+        .await
+        .expect("retried");
+    node.offsets().reset(&consumer, &topic, StartFrom::First, test_deadline()).await.expect("reset");
+
+    // The followers of the first message take all the room, so the retry has none.
+    let others = "UNIQ_KEY <> 'failed'";
+    assert_eq!(receive_by(2, 1, others, test_deadline()).await.len(), 1);
+    assert!(receive_by(3, 32, others, Instant::now()).await.is_empty());
+    let behind = vec![message(&topic, 0, "b", Some("b"))];
+    node.messages().publish_to(behind, test_deadline()).await[0].clone().expect("committed");
+    let committed = async || {
+        let groups = node.reports().status().await.groups;
+        groups.iter().find(|it| it.group == GROUP).expect("the broker group").committed
+    };
+    let before = committed().await;
+    assert!(receive_by(4, 32, others, Instant::now()).await.is_empty());
+    // Background tasks can write a few entries.
+    let written = committed().await - before;
+    assert!(written < 10, "{written} entries");
 }

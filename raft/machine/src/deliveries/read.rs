@@ -124,11 +124,12 @@ impl<T: TableStore> Machine<T> {
         cursor.is_some_and(|cursor| cursor.has_room_for(receive, offset, order_hash))
     }
 
-    /// Whether a receive would lease or park a retried dead letter among unread messages that its filter does not want.
-    pub fn would_take_retry(&self, receive: &Receive, queue: QueueKey, unwanted: Range<u64>) -> bool {
-        let cursor = self.cursors.get(&CursorKey { consumer: receive.consumer, queue });
-        let first = cursor.and_then(|cursor| cursor.unread_retries.range(unwanted).next());
-        first.is_some_and(|(offset, order_hash)| self.would_take(receive, queue, *offset, *order_hash))
+    /// Whether a receive would lease or park the first retried dead letter among unread messages that its filter does not want. If
+    /// not, the receive ends there. `None` if they have no such message.
+    pub fn would_take_retry(&self, receive: &Receive, queue: QueueKey, unwanted: Range<u64>) -> Option<bool> {
+        let cursor = self.cursors.get(&CursorKey { consumer: receive.consumer, queue })?;
+        let (offset, order_hash) = cursor.unread_retries.range(unwanted).next()?;
+        Some(cursor.has_room_for(receive, *offset, *order_hash))
     }
 
     /// Entries of a queue from offset `from` on: at most `max`, and only those of one block. `None` if the queue does not

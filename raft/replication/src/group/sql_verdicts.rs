@@ -150,13 +150,13 @@ pub fn scan(
         budget.records += own.records;
         budget.bytes = own.bytes;
         scan.more |= range.to < unread.end && range.matches.len() < max;
-        let taken = range.matches.front().is_some_and(|(offset, order_hash)| {
-            group.replica().broker().would_take(receive, queue, *offset, *order_hash)
-        });
         let unwanted = range.from..range.from + range.skipped();
-        let is_due = taken
-            || range.skipped() >= SQL_SKIPPED_MAX
-            || group.replica().broker().would_take_retry(receive, queue, unwanted);
+        let takes_retry = group.replica().broker().would_take_retry(receive, queue, unwanted);
+        let taken = takes_retry != Some(false)
+            && range.matches.front().is_some_and(|(offset, order_hash)| {
+                group.replica().broker().would_take(receive, queue, *offset, *order_hash)
+            });
+        let is_due = takes_retry.unwrap_or(taken || range.skipped() >= SQL_SKIPPED_MAX);
         scan.due |= is_due;
         // A command has only verdicts that a receive can use. By priority that can be those of any queue. Matches that wait for room
         // must not displace those of a later queue: the receive would be due again at once, for ever.
