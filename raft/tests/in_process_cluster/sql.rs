@@ -71,7 +71,7 @@ async fn matches_that_wait_for_their_message_group_hold_up_no_other_queue() {
     };
     publish((0..PARKED_MAX + 100).map(|n| message(&topic, 0, &format!("a{n}"), Some("a"))).collect()).await;
     assert_eq!(receive_by(1, 1, test_deadline()).await, ["a0"]);
-    // This receive parks the followers of the leased message, until the queue has no more room for them.
+    // The later messages of the message group must wait for the leased one. This receive fills the limit of waiting messages.
     assert_eq!(receive_by(2, 32, Instant::now()).await, [""; 0]);
     publish(vec![message(&topic, 1, "b", Some("b"))]).await;
     assert_eq!(receive_by(3, 32, test_deadline()).await, ["b"]);
@@ -104,7 +104,7 @@ async fn a_receive_that_ends_at_a_blocked_retry_writes_nothing() {
         .expect("retried");
     node.offsets().reset(&consumer, &topic, StartFrom::First, test_deadline()).await.expect("reset");
 
-    // The followers of the first message take all the room, so the retry has none.
+    // The messages that wait for the first one fill the limit of waiting messages, so a receive cannot add the retry to them.
     let others = "UNIQ_KEY <> 'failed'";
     assert_eq!(receive_by(2, 1, others, test_deadline()).await.len(), 1);
     assert!(receive_by(3, 32, others, Instant::now()).await.is_empty());
