@@ -15,7 +15,7 @@ use crate::request::{ChangeKind, Rejection};
 use crate::{Machine, MachineFailure};
 
 /// The revision after a change: a hash of the change, so the lease itself tells which request has changed it. Its lowest two bits have
-/// the kind of the change. Never 0, and low enough for a later change that counts up.
+/// the kind of the change. It is never 0.
 fn exact_revision(before: u32, invisible_ms: u64, kind: ChangeKind) -> u32 {
     let change = [u64::from(before), invisible_ms].map(u64::to_be_bytes);
     ((hash64(change.as_flattened()) >> 35) as u32) << 2 | (u32::from(kind.code()) + 1)
@@ -53,6 +53,8 @@ impl<T: TableStore> Machine<T> {
         let Some(cursor) = self.cursors.get_mut(&key) else { return Ok(invalid) };
         let is_first = cursor.status_of(lease, log_time_ms) == LeaseStatus::Leased;
         let slot = cursor.unacked.get(lease.offset.0);
+        // A node learns of a new feature level late. Counting up from an exact revision would give that of another exact change.
+        let is_exact = is_exact || slot.is_some_and(|slot| slot.changed_ms != 0);
         let extends = slot.is_some_and(|slot| match is_first {
             true => until_ms >= slot.until_ms,
             // The end has moved already, so a repeat must take the meaning of the first call.

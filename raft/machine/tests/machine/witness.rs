@@ -94,6 +94,11 @@ impl Witness {
             (Step::Bury(back), outcome) => {
                 self.settled(&author.receipt(*back), *outcome == Outcome::Done, now_ms);
             }
+            (Step::Change(back, invisible_ms), outcome)
+                if self.was_changed_exactly(&author.receipt(*back)) =>
+            {
+                self.changed_exactly(&author.receipt(*back), *invisible_ms, true, outcome, now_ms);
+            }
             (Step::Change(back, invisible_ms), Outcome::Changed { revision }) => {
                 let receipt = author.receipt(*back);
                 let belief = self.beliefs.get_mut(&key_of(&receipt)).unwrap();
@@ -103,7 +108,6 @@ impl Witness {
                     belief.until_ms = now_ms + invisible_ms;
                     belief.renew_until_ms = 0;
                     belief.revision += 1;
-                    belief.changed_by = None;
                 }
                 assert_eq!(belief.revision, *revision);
             }
@@ -201,6 +205,10 @@ impl Witness {
             Outcome::Rejected(Rejection::Full(_)) if backlog_max != 0 => {}
             other => panic!("a batch was answered with {other:?}"),
         }
+    }
+
+    fn was_changed_exactly(&self, receipt: &Receipt) -> bool {
+        self.beliefs.get(&key_of(receipt)).is_some_and(|belief| belief.changed_by.is_some())
     }
 
     /// A valid lease is changed. After that its old receipt is good only for an equal change, which counts its time anew.
