@@ -73,6 +73,8 @@ class Group:
     # It has subscribed to a topic that kept messages, and has lost that topic.
     has_kept: bool = False
     has_pulled: bool = False
+    # The topics from which it has tried to lease, with or without a message.
+    polled: set[Topic] = field(default_factory=set)
     # Dead letters that were retried into its cursors, and that no commit or reset has passed since.
     retried: set[Entry] = field(default_factory=set)
     # They are retried messages, unless a pull has taken them from their queue, or they have expired.

@@ -65,6 +65,7 @@ def _poll(world: World, group: Group, topic: Topic, most: int, protocol: Protoco
     if topic.type == "lite":
         client.subscribe(group.name, topic.name, LITE_TOPICS)
     _visit(world, group, topic)
+    group.polled.add(topic)
     try:
         # Only gRPC confirms that a poll is cancelled, and has lite topics.
         if allowed and topic.type != "lite" and protocol != 5:

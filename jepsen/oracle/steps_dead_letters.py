@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
+from levels import SUBSCRIPTIONS
 from model import Copy, Group
 from model_topic import Entry, Stage, Topic
 from outcomes import expect, require
@@ -82,7 +83,8 @@ def retry(world: World, group: str, most: int | None = None) -> None:
         if _copies(world, reader) != before:
             reader.retries.append(Copy(letter.entry, is_fresh=True))
         else:
-            expect(reader.receipts[topic], "dlq retry", f"{group} has never had a lease, but gets no copy of {letter.entry.message.body}")
+            has_received = reader.receipts[topic] or (topic in reader.polled and world.has_level(SUBSCRIPTIONS))
+            expect(has_received, "dlq retry", f"{group} has never received, but gets no copy of {letter.entry.message.body}")
             reader.retry(topic, letter.entry)
         _repeat(world, group, "retry", listed, "KIND_ALREADY")
         world.run.counts["retried letters"] += 1

@@ -206,6 +206,40 @@ async fn a_consumer_group_of_rocketmq_4_gets_its_dead_letter_as_a_retry() {
 }
 
 #[tokio::test]
+async fn a_retry_follows_a_change_from_pulls_to_receives_that_get_no_message() {
+    let (server, operator) = start(2).await;
+    let remoting = serve(&server).await;
+    for (name, is_unsubscribed) in [("stays", false), ("returns", true)] {
+        operator.topic(name, 1, TopicSettings::default()).await;
+        let mut client = Older::connect(remoting.broker, name).await;
+        client.joins(name, name, "*").await.ok();
+        client.sends(name, "charge", &[]).await.ok();
+        let failed = client.pulls(name, name, 0).await.remove(0);
+        let fields = [("group", name), ("offset", &failed.number.to_string()), ("delayLevel", "-1")];
+        client.call(code::SEND_BACK, &fields, b"").await.ok();
+        let commit = [("consumerGroup", name), ("topic", name), ("queueId", "0"), ("commitOffset", "1")];
+        client.call(code::COMMIT, &commit, b"").await.ok();
+        client.call(code::UNREGISTER, &[("clientID", name), ("consumerGroup", name)], b"").await.ok();
+        if is_unsubscribed {
+            let catalog = server.node.catalog();
+            let (consumer, topic) = (catalog.consumers[name].id, &catalog.topics[name]);
+            let offsets = server.node.offsets();
+            offsets.delete_subscription(consumer, topic, testkit::test_deadline()).await.expect("deleted");
+            let last = machine::catalog::StartFrom::Last;
+            offsets
+                .reset(&catalog.consumers[name], topic, last, testkit::test_deadline())
+                .await
+                .expect("reset");
+        }
+
+        operator.assert_empty(name, name).await;
+        assert_eq!(operator.retry(&operator.letters(name, "charge").await).await, [Kind::Resent]);
+        assert_eq!(operator.stored(&format!("%RETRY%{name}")).await, 0, "{name}");
+        assert_eq!(operator.consume(name, name, 1).await, ["charge"]);
+    }
+}
+
+#[tokio::test]
 async fn a_send_acknowledges_its_input_in_whichever_broker_group_that_is() {
     let (_server, operator) = start(2).await;
     operator.topic("jobs", 4, keeping()).await;

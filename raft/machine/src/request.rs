@@ -206,6 +206,9 @@ pub struct TopicRules {
     /// The receive gets only the leases that its attempt has, and does not count as a read: it creates and moves no cursor. Needs
     /// [`crate::features::FeatureLevel::WITHDRAWALS`].
     pub only_repeats: bool,
+    /// The cursors note that the consumer group receives, even if they have no message for it. Needs
+    /// [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
+    pub notes_read: bool,
 }
 
 /// How a retry is kept apart from other messages. If it then crashes its worker, no other message loses an attempt.

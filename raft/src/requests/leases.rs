@@ -109,7 +109,8 @@ impl<'a> Messages<'a> {
     /// A receive that gets only the messages that this attempt has leased before. `None` if the replica of this node has no such
     /// leases.
     pub fn earlier_leases(self, receive: &Receive) -> Option<Receive> {
-        let again = Receive { in_flight_max: Some(0), ..receive.clone() };
+        let rules = TopicRules { notes_read: false, ..receive.rules };
+        let again = Receive { in_flight_max: Some(0), rules, ..receive.clone() };
         let Some(group) = self.router.groups.get(again.group) else { return Some(again) };
         let (replica, now_ms) = (group.replica(), clock::now_ms());
         let machine = replica.broker();

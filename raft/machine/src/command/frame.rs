@@ -305,6 +305,7 @@ mod tests {
                 size,
                 sender,
                 only_repeats,
+                notes_read: bits % 13 == 0,
             };
             let interval_ns = if bits & 32 != 0 { 20_000_000 } else { 0 };
             let sent =

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut, Range};
 
 use store::tables::Batch;
-use store::tables::consumers::cursor::{CursorNumbers, CursorRow, LastChanges};
+use store::tables::consumers::cursor::{CursorNumbers, CursorRow, LastChanges, Read};
 use store::tables::consumers::lease::{OFFSETS_PER_ROW, UnackedMessage, delete_rows, put_row};
 
 use super::isolation::is_open_retry;
@@ -40,8 +40,9 @@ pub(crate) struct Cursor {
     pub next: u64,
     /// The number of the newest lease.
     pub last_lease: u64,
-    /// Whether the consumer group's last read of the queue was a pull. Its commits then delete all unacked messages.
-    pub is_pulled: bool,
+    /// The consumer group's last read of the queue. After a pull, its commits delete all unacked messages. `None` if there was no
+    /// read since feature level 12: see [`crate::Machine::last_read`].
+    pub last_read: Option<Read>,
     /// Whether it was pulled since its offset was last reset. A client that pulls may still run, and be ahead of `next`.
     pub was_pulled: bool,
     /// Only commands of feature level 12 create it, so all replicas have the same. Most cursors have none.
@@ -131,9 +132,9 @@ impl Cursor {
     }
 
     pub(crate) fn of(row: &CursorRow) -> Cursor {
-        let CursorRow { is_pulled, was_pulled, .. } = *row;
+        let CursorRow { last_read, was_pulled, .. } = *row;
         let changes = row.changes.map(Box::new);
-        Cursor { is_pulled, was_pulled, changes, ..Cursor::at(row.next, row.last_lease) }
+        Cursor { last_read, was_pulled, changes, ..Cursor::at(row.next, row.last_lease) }
     }
 
     /// All messages below this offset are acknowledged.
@@ -302,9 +303,8 @@ impl Cursor {
         let open = acknowledged_runs.map(|acknowledged_runs| {
             Box::new(UnackedMessages { acknowledged_runs, ..UnackedMessages::NOTHING })
         });
-        let (is_pulled, changes) = (self.is_pulled, self.changes.take());
-        *self =
-            Cursor { open, is_pulled, was_pulled: is_pulled, changes, ..Cursor::at(next, self.last_lease) };
+        let (last_read, was_pulled, changes) = (self.last_read, self.is_pulled(), self.changes.take());
+        *self = Cursor { open, last_read, was_pulled, changes, ..Cursor::at(next, self.last_lease) };
         delete_rows(key.numbers(), batch);
     }
 
@@ -315,7 +315,7 @@ impl Cursor {
                 cursor: key.numbers(),
                 next: self.next,
                 last_lease: self.last_lease,
-                is_pulled: self.is_pulled,
+                last_read: self.last_read,
                 was_pulled: self.was_pulled,
                 changes: self.changes.as_deref().copied(),
             }

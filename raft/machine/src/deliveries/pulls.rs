@@ -2,17 +2,29 @@
 //!
 //! A client that pulls keeps its own offset, and its commits replace the cursor. So it never sees a message that is put into the cursor.
 //! Clients of both kinds can run at once. Therefore a commit makes the retried messages that it would erase dead letters again.
-//! A commit is no read: tools commit, too.
+//! A receive is a read even if it gets no message. A commit is no read: tools commit, too.
 
 use store::tables::TableStore;
+use store::tables::consumers::cursor::Read;
 
-use super::cursor::CursorKey;
+use super::cursor::{Cursor, CursorKey};
 use crate::catalog::StartFrom;
 use crate::command::{Commit, OffsetTarget};
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
-use crate::request::Rejection;
+use crate::request::{Receive, Rejection};
 use crate::{Machine, MachineFailure};
+
+impl Cursor {
+    pub(super) fn is_pulled(&self) -> bool {
+        self.last_read == Some(Read::Pull)
+    }
+
+    /// Whether a receive changes the last read. Only feature level 12 has pulled cursors, so every receive may change those.
+    pub(super) fn learns_from(&self, receive: &Receive) -> bool {
+        self.last_read.map_or(receive.rules.notes_read, |read| read == Read::Pull)
+    }
+}
 
 impl<T: TableStore> Machine<T> {
     /// See [`crate::command::Command::Subscribe`].
@@ -45,8 +57,9 @@ impl<T: TableStore> Machine<T> {
             }
         }
         if commits {
-            self.note_read(key, true);
-            // The client gets the unacked ones from its offset on out of the queue. An unread one can be far ahead, so it stays.
+            self.note_read(key, Read::Pull);
+            // The client pulls the unacked retries from its offset on, so a commit need not return them. An unread retry stays
+            // marked, because it can be far ahead of the client.
             let cursor = self.cursors.get_mut(&key).expect("reading has begun");
             let from = offset.max(self.queues.bounds(key.queue).0);
             for offset in cursor.retried.range(from..).copied().collect::<Vec<_>>() {
@@ -109,17 +122,22 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// Notes how the consumer group of a cursor has read.
-    pub(super) fn note_read(&mut self, key: CursorKey, is_pulled: bool) {
-        if let Some(cursor) = self.cursors.get_mut(&key).filter(|cursor| cursor.is_pulled != is_pulled) {
-            cursor.is_pulled = is_pulled;
-            cursor.was_pulled |= is_pulled;
+    pub(super) fn note_read(&mut self, key: CursorKey, read: Read) {
+        if let Some(cursor) = self.cursors.get_mut(&key).filter(|cursor| cursor.last_read != Some(read)) {
+            cursor.last_read = Some(read);
+            cursor.was_pulled |= read == Read::Pull;
             cursor.is_changed = true;
             self.changed_cursors.insert(key);
         }
     }
 
+    /// How the consumer group of a cursor has last read. A lease proves a receive from before feature level 12.
+    pub(super) fn last_read(&self, key: CursorKey) -> Option<Read> {
+        self.cursors.get(&key)?.last_read.or_else(|| self.has_own_place(key).then_some(Read::Receive))
+    }
+
     /// Whether the consumer group's last read of a queue was a pull. `None` if it has no cursor there.
     pub fn is_pulled(&self, consumer: ConsumerGroupId, queue: QueueKey) -> Option<bool> {
-        self.cursors.get(&CursorKey { consumer, queue }).map(|cursor| cursor.is_pulled)
+        self.cursors.get(&CursorKey { consumer, queue }).map(Cursor::is_pulled)
     }
 }

@@ -58,7 +58,7 @@ impl<T: TableStore> Machine<T> {
             match self.cursors.get(&key) {
                 // Also in an empty queue: the cursor shows that the consumer group reads the topic, so it has a lag there.
                 None => !self.lite_is_gone(queue) && !self.is_deleted(queue.topic),
-                Some(cursor) if cursor.is_pulled => true,
+                Some(cursor) if cursor.learns_from(receive) && !self.lite_is_gone(queue) => true,
                 Some(cursor) => {
                     let limit = || if receive.fifo { self.spreads.fence(key) } else { u64::MAX };
                     let next = || {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use store::tables::TableStore;
+use store::tables::consumers::cursor::Read;
 use store::tables::consumers::journal::JournalEventKind;
 use store::tables::consumers::lease::UnackedMessage;
 use store::tables::queues::consume_queue::{Block, Entry};
@@ -106,7 +107,9 @@ impl<T: TableStore> Machine<T> {
         for key in keys {
             // The leases after this one are those of this receive: they do not block other messages in it.
             let last_lease = self.begin_reading(key, command.start)?;
-            self.note_read(key, false);
+            if self.cursors[&key].learns_from(command) {
+                self.note_read(key, Read::Receive);
+            }
             turns.push((key, last_lease + 1));
             self.lease_same_attempt(key, &mut batch)?;
         }

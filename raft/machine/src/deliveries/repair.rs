@@ -5,6 +5,7 @@
 //! cursor.
 
 use store::tables::TableStore;
+use store::tables::consumers::cursor::Read;
 use store::tables::consumers::dead_letter::{DeadLetterRow, Handling, Resent};
 use store::tables::queues::consume_queue::Entry;
 
@@ -73,14 +74,13 @@ impl<T: TableStore> Machine<T> {
     /// Why a cursor cannot take a retry. The last read decides how the consumer group gets one, even if that read was before the
     /// deletion of its subscription.
     fn obstacle_to_retry(&self, key: CursorKey) -> Option<ResendResult> {
-        match self.cursors.get(&key) {
-            Some(cursor) if cursor.is_pulled => Some(ResendResult::NotLeasing),
-            Some(_) if self.has_own_place(key) => None,
-            _ if !self.deleted_subscriptions.has_leased(key) => Some(ResendResult::NotLeasing),
-            // A mirror would overwrite its cursor.
-            Some(_) if !self.mirrored.is_written(key.queue.topic) => None,
-            _ => Some(ResendResult::Unsubscribed),
+        let before_deletion = || self.deleted_subscriptions.has_leased(key).then_some(Read::Receive);
+        if self.last_read(key).or_else(before_deletion) != Some(Read::Receive) {
+            return Some(ResendResult::NotLeasing);
         }
+        // A mirror would overwrite a cursor without a place of its own.
+        let is_copied = self.mirrored.is_written(key.queue.topic) && !self.has_own_place(key);
+        (is_copied || !self.cursors.contains_key(&key)).then_some(ResendResult::Unsubscribed)
     }
 
     /// Puts a dead letter into the cursor that it came from. Returns the reason if that is not possible.

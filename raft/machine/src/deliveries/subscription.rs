@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use store::tables::consumers::cursor::Read;
 use store::tables::consumers::deleted_subscription::DeletedSubscriptionRow;
 use store::tables::{Batch, RowKind, TableStore};
 
@@ -82,9 +83,10 @@ impl<T: TableStore> Machine<T> {
         let at = |number| CursorKey { consumer, queue: QueueKey { topic, number } };
         let cursors = || self.cursors.range(at(0)..=at(u32::MAX));
         let last_lease = cursors().map(|(_, cursor)| cursor.last_lease).max();
-        let has_leased = (self.deleted_subscriptions.has_leased(at(0))
-            || is_dated && cursors().any(|(key, _)| self.has_own_place(*key)))
-            && !cursors().any(|(_, cursor)| cursor.is_pulled);
+        let has_read = |read| cursors().any(|(key, _)| self.last_read(*key) == Some(read));
+        // If it has read in both ways, leases count: a retry in a cursor is never lost, but nobody may read the topic of retries.
+        let has_leased = is_dated && has_read(Read::Receive)
+            || self.deleted_subscriptions.has_leased(at(0)) && !has_read(Read::Pull);
         // The time is needed without a cursor, too: a late commit would create one.
         if last_lease.is_none() && !is_dated {
             return Outcome::Done;

@@ -319,6 +319,7 @@ pub fn receive(words: &Words) -> Receive {
             lone_retries: words.has("lone-retries"),
             takes_followers: words.has("followers"),
             only_repeats: false,
+            notes_read: words.has("notes-read"),
             sender: words.number("sender", 0),
             isolation: match words.text("isolate") {
                 None => machine::request::Isolation::None,

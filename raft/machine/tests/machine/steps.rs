@@ -121,6 +121,7 @@ pub fn step() -> impl Strategy<Value = Step> {
                 by_priority: rules.0,
                 ttl_ms: if consumer == 1 { 0 } else { rules.1 },
                 size: rules.2,
+                notes_read: attempt % 2 == 0,
                 ..TopicRules::default()
             },
         }),

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! key: 20 | u32 consumer | u32 topic | u32 queue         (big endian)
-//! value: varint next | varint last lease | u8 pulled: 0 never, 1 now, 2 earlier
+//! value: varint next | varint last lease | u8 last read: 0 unknown, 1 a pull, 2 a receive after a pull, 3 a receive
 //!        | varint moved ms | varint advanced ms | varint committed offset
 //! ```
-//! The fields from `pulled` on need feature level 12. The row ends after the last one that has a value.
+//! The fields from `last read` on need feature level 12. The row ends after the last one that has a value.
 //! An offset below `next` is acknowledged if no [`super::lease`] row has an entry for it.
 
 use crate::coding::{Reader, put_varint};
@@ -24,12 +24,21 @@ pub struct CursorRow {
     pub next: u64,
     /// The newest lease. Leases are numbered from 1.
     pub last_lease: u64,
-    /// Whether the consumer group's last read of the queue was a pull. Needs feature level 12.
-    pub is_pulled: bool,
+    /// Needs feature level 12.
+    pub last_read: Option<Read>,
     /// Whether it is pulled, or was so before the present leases.
     pub was_pulled: bool,
     /// It is kept from the first commit or reset at feature level 12 on.
     pub changes: Option<LastChanges>,
+}
+
+/// How a consumer group reads a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Read {
+    /// By offset: the client keeps its own place, and commits it.
+    Pull,
+    /// With leases, as a pop does, too.
+    Receive,
 }
 
 /// The last changes of a cursor, which a late or repeated commit must not undo. Each time is the first log time at which a commit
@@ -50,11 +59,11 @@ impl CursorRow {
         batch.put_with(&cursor_key(RowKind::Cursor, self.cursor), |value| {
             put_varint(value, self.next);
             put_varint(value, self.last_lease);
-            if self.was_pulled {
-                value.push(if self.is_pulled { 1 } else { 2 });
-            } else if self.changes.is_some() {
-                value.push(0);
-            }
+            value.extend(match self.last_read {
+                None => self.changes.map(|_| 0),
+                Some(Read::Pull) => Some(1),
+                Some(Read::Receive) => Some(if self.was_pulled { 2 } else { 3 }),
+            });
             if let Some(changes) = self.changes {
                 put_varint(value, changes.moved_ms);
                 put_varint(value, changes.advanced_ms);
@@ -70,21 +79,20 @@ impl CursorRow {
         let mut reader = Reader::new(value);
         let next = reader.varint()?;
         let last_lease = reader.varint()?;
-        let pulled = reader.u8().unwrap_or(0);
+        let (last_read, was_pulled) = match reader.u8().unwrap_or(0) {
+            0 => (None, false),
+            1 => (Some(Read::Pull), true),
+            2 => (Some(Read::Receive), true),
+            3 => (Some(Read::Receive), false),
+            _ => return None,
+        };
         let changes = match reader.varint() {
             Some(moved_ms) => {
                 Some(LastChanges { moved_ms, advanced_ms: reader.varint()?, committed: reader.varint() })
             }
             None => None,
         };
-        Some(CursorRow {
-            cursor: cursor_numbers(key)?,
-            next,
-            last_lease,
-            is_pulled: pulled == 1,
-            was_pulled: pulled != 0,
-            changes,
-        })
+        Some(CursorRow { cursor: cursor_numbers(key)?, next, last_lease, last_read, was_pulled, changes })
     }
 
     /// Removes the row.

@@ -21,7 +21,7 @@ pub struct DeletedSubscriptionRow {
     pub last_lease: u64,
     /// The first log time at which a commit counts as later than the deletion. It is 0 below feature level 12.
     pub deleted_ms: u64,
-    /// Whether the last reads were leases, not pulls. It is `false` below feature level 12.
+    /// Whether the last read of some queue was a receive. It is `false` below feature level 12.
     pub has_leased: bool,
 }
 

@@ -338,6 +338,7 @@ async fn receives(
         lone_retries: false,
         isolation: wanted.isolation,
         sender: wanted.sender,
+        notes_read: broker.node.catalog().feature_level >= FeatureLevel::PULL_SUBSCRIPTIONS,
         ..TopicRules::default()
     };
     let interval_ns = match consumer.settings.rate() {
