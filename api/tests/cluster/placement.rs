@@ -230,3 +230,20 @@ fn a_removed_replica_moves_to_a_free_node_although_another_replica_has_no_vote()
     local.client(&["cluster", "remove-node", "2", "--yes"]).code(0);
     until("three replicas", || group_at(&local, 1, "g2")["placement"] == json!([1, 3, 4]));
 }
+
+#[test]
+fn a_move_to_the_same_node_drops_no_replica() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["cluster", "add-groups", "--nodes", "1"]).code(0);
+    local.client(&["cluster", "add-voter", "2", "--group", "g2"]).code(0);
+    let refused =
+        local.client(&["cluster", "move-replica", "g2", "--from", "1", "--to", "1", "--yes"]).code(1);
+    assert!(refused.err.contains("node 1 already has g2"), "{refused:?}");
+    assert_eq!(group(&local, "g2")["placement"], json!([1, 2]));
+
+    let replaced = local.client(&["cluster", "replace-node", "2", "3", "--yes"]).code(0);
+    assert!(
+        replaced.out.contains("only two voters are left in") && replaced.out.contains("g2"),
+        "{replaced:?}"
+    );
+}

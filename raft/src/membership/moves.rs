@@ -39,6 +39,9 @@ const PLACEMENT_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
 const ASK_AGAIN_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
 /// The number of nodes to which a placement can grow. One more would look like an unfinished move, and block other moves.
 const GROWS_TO: usize = 3;
+/// The removal of one of five nodes leaves four, which looks like an unfinished move, too.
+const AFTER_A_REMOVAL: &str =
+    "If a removal has left these nodes, first move one replica to the node among them that has no vote";
 
 /// Progress of a move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,13 +109,13 @@ impl Membership {
             match (placement.contains(&from), placement.contains(&to)) {
                 (false, true) => return Ok(moved),
                 (false, false) => return Err(invalid(errors::replica_not_held(from, group))),
-                (true, true) if !is_moving(placement.len(), voters) => {
+                (true, true) if from == to || !is_moving(placement.len(), voters) => {
                     return Err(invalid(errors::replica_held(to, group)));
                 }
                 (true, false) if placement.len() > 2 && placement.len().is_multiple_of(2) => {
                     let all: Vec<String> = placement.iter().map(ToString::to_string).collect();
                     let why = errors::replica_moves(group, all.join(", "));
-                    return Err(invalid(why));
+                    return Err(invalid(why.followed_by(AFTER_A_REMOVAL)));
                 }
                 (true, true) | (true, false) => {}
             }
@@ -165,7 +168,7 @@ impl Membership {
         let until = || deadline.min(Instant::now() + STEP_WITHIN);
         let place = MetaAction::Place { group, node, placed: true };
         if let Some(nodes_max) = grows_to {
-            self.check_space(status, |id| usize::from(id == node && !status.has_data(node, group)))?;
+            self.check_room(status, group, node)?;
             if !may_grow(status, group) {
                 self.until_may_grow(group, until()).await?;
             }
@@ -189,6 +192,16 @@ impl Membership {
         // This fails if the node is removed, and makes a running removal check again: see `removal.rs`.
         self.router.change(place, until()).await.and_then(done)?;
         Ok(None)
+    }
+
+    /// Fails if a node has no space for a replica of a broker group.
+    pub(super) fn check_room(
+        &self,
+        status: &ClusterStatus,
+        group: RaftGroupId,
+        node: NodeId,
+    ) -> Result<(), RequestError> {
+        self.check_space(status, |id| usize::from(id == node && !status.has_data(node, group)))
     }
 
     /// Waits until a broker group [`may_grow`], for example through an election.

@@ -57,8 +57,9 @@ impl Membership {
         let has_replica =
             |group: &&GroupStatus| group.placed.as_ref().is_none_or(|placed| placed.contains(&removed));
         let mut groups: Vec<&GroupStatus> = status.groups.iter().filter(has_replica).collect();
-        // Votes need no copy of data. They do not wait for replicas that move.
-        groups.sort_by_key(|group| group.placed.is_some());
+        // Votes need no copy of data, so they do not wait for replicas that move. But a move that the removal needs can be refused,
+        // and then the node must still have its other votes.
+        groups.sort_by_key(|group| (!needs_move(group, removed), group.placed.is_some()));
         // All groups are checked before the first change, so that one group's refusal takes no vote in another.
         for group in &groups {
             self.check_removable(&status, group, removed)?;
@@ -93,6 +94,10 @@ impl Membership {
             || self.free_node(status, group, removed).is_some_and(runs);
         if has_successor || !group.voters.contains(&removed) {
             return Ok(());
+        }
+        if needs_move(group, removed) {
+            // If space is the obstacle, the refusal says so.
+            unplaced(status, group).try_for_each(|node| self.check_room(status, group.group, node.id))?;
         }
         let answer = group.voters.iter().filter(|id| **id != removed && runs(**id)).count();
         keeps_quorum(group.group, removed, group.voters.len() - 1, answer).map_err(invalid)
@@ -155,7 +160,8 @@ impl Membership {
         Some(successor.unwrap_or((removed, false)))
     }
 
-    /// Moves the replica of a placed broker group from `removed` to a free node. Returns whether it has moved, or cannot.
+    /// Moves the replica of a placed broker group from `removed` to a free node. Returns whether it has moved, or cannot
+    /// and need not.
     async fn move_removed_replica(
         &self,
         status: &ClusterStatus,
@@ -168,7 +174,7 @@ impl Membership {
             match self.move_replica(group.group, removed, to, deadline).await {
                 Ok(progress) if progress.done => return Ok(true),
                 Ok(_) => {}
-                Err(RequestError::Rejected(reason)) => {
+                Err(RequestError::Rejected(reason)) if !needs_move(group, removed) => {
                     tracing::warn!(group = %group.group, %to, %reason, "cannot move the replica of a removed node");
                     return Ok(true);
                 }
@@ -201,9 +207,9 @@ impl Membership {
         let is_full =
             |id: NodeId| status.disks.iter().any(|(node, disk)| *node == id && disk.level > DiskLevel::Warn);
         let is_placed = |id: NodeId| placement.contains(&id);
-        let able = status.nodes.iter().filter(|node| node.alive && !node.joining && !node.draining);
-        let able = able.map(|node| &node.info);
-        let mut free: Vec<&NodeInfo> = able.filter(|info| !is_placed(info.id) && !is_full(info.id)).collect();
+        let has_room =
+            |info: &&NodeInfo| !is_full(info.id) && self.check_room(status, group.group, info.id).is_ok();
+        let mut free: Vec<&NodeInfo> = unplaced(status, group).filter(has_room).collect();
         free.sort_by_key(|info| (replicas(info.id), info.id));
         // The other replicas stay where they are, so they come first.
         let all = status.nodes.iter().map(|node| &node.info);
@@ -212,6 +218,17 @@ impl Membership {
         let mut chosen = spread(&nodes, placement.len()).into_iter().map(|node| NodeId(node.node));
         chosen.find(|id| !is_placed(*id)).or(earlier)
     }
+}
+
+/// Whether `removed` can leave a placed broker group only if its replica moves.
+fn needs_move(group: &GroupStatus, removed: NodeId) -> bool {
+    group.placed.is_some() && group.voters == [removed] && able_learners(group, removed).is_empty()
+}
+
+/// The nodes that could get a replica of a placed broker group, if they have the space.
+fn unplaced<'a>(status: &'a ClusterStatus, group: &'a GroupStatus) -> impl Iterator<Item = &'a NodeInfo> {
+    let able = status.nodes.iter().filter(|node| node.alive && !node.joining && !node.draining);
+    able.map(|node| &node.info).filter(|info| group.placed.as_ref().is_some_and(|it| !it.contains(&info.id)))
 }
 
 /// The learners that can get the vote of `removed` at once.

@@ -189,6 +189,42 @@ async fn a_removal_that_a_broker_group_refuses_takes_no_vote_in_meta() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_without_space_for_the_only_replica_says_so_and_takes_no_vote() {
+    const SEGMENT_BYTES: u64 = 16 << 20;
+    let cluster = Cluster::of(3, 1);
+    let mut nodes = Vec::new();
+    for id in 1..=3 {
+        let mut options = cluster.options(id);
+        options.tuning.segment_bytes = SEGMENT_BYTES;
+        if id != 3 {
+            // Each log reserves two segments, so a third log does not fit.
+            (options.tuning.disk.quota_bytes, options.tuning.disk.spare_bytes) = (6 * SEGMENT_BYTES, 0);
+        }
+        nodes.push(Node::start(options).await.expect("the node starts"));
+    }
+    let deadline = test_deadline();
+    for node in &nodes {
+        node.ready(deadline).await.expect("a leader for each group");
+    }
+    let node = &nodes[0];
+    node.cluster().add_groups(1, Some(vec![NodeId(3)]), deadline).await.expect("a broker group");
+    let (refused, status) = loop {
+        let status = node.reports().status().await;
+        let is_measured = status.disks.iter().filter(|(_, disk)| disk.total_bytes > 0).count() == 3;
+        // A step fails during an election, and can be repeated.
+        if is_measured
+            && let removal @ (Ok(_) | Err(RequestError::Rejected(_))) =
+                node.cluster().remove_node(NodeId(3), deadline).await
+        {
+            break (refusal(removal), node.reports().status().await);
+        }
+        assert!(Instant::now() < deadline, "{status:?}");
+    };
+    assert!(refused.contains("MiB of free space"), "{refused}");
+    assert!(status.groups.iter().all(|group| group.voters.contains(&NodeId(3))), "{:?}", status.groups);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_of_a_removed_node_moves_to_a_free_one() {
     let mut cluster = Cluster::start(4, 1).await;
     let group = placed(&cluster).await;

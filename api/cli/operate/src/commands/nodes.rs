@@ -324,8 +324,9 @@ pub async fn replace(old: &str, new: &str, args: WaitArgs, confirm: ConfirmArgs)
         }
     }
     remove_until(&broker, &old.id.to_string(), until).await?;
-    args.common.output.print(&json!({ "removed": old.id, "replaced_by": new.id }), || {
-        format!("node {} ({}) has replaced node {}", new.id, new.name, old.id)
+    let groups = voters_after(&before, &view(&broker).await.unwrap_or_default());
+    args.common.output.print(&json!({ "removed": old.id, "replaced_by": new.id, "groups": groups }), || {
+        format!("node {} ({}) has replaced node {}{}", new.id, new.name, old.id, votes_text(&groups))
     });
     Ok(())
 }
