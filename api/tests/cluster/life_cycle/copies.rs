@@ -148,6 +148,18 @@ fn a_recovery_prefers_a_replica_in_doubt_that_has_more() {
 }
 
 #[test]
+fn a_replica_that_has_moved_away_is_not_recovered() {
+    let mut machines = three();
+    machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);
+    // The old node keeps the files until its next start.
+    machines.cli(3, &["cluster", "move-replica", "g2", "--from", "n1", "--to", "n2", "--yes"]).code(0);
+    [1, 2].into_iter().for_each(|machine| machines.kill(machine));
+    let recover = ["cluster", "recover", "--data", &machines.data(1), "--group", "g2", "--yes"];
+    let refused = machines.cli(3, &recover).code(1);
+    assert!(refused.err.contains("has moved away from node 1"), "{refused:?}");
+}
+
+#[test]
 fn an_outdated_copy_of_the_only_replica_waits_for_an_operator() {
     let mut machines = three();
     machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);

@@ -217,6 +217,17 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             "Name a running node of its cluster, and stop all copies of this node".to_owned(),
         );
     };
+    // The cluster would not use that replica, and its new term would hide the leader of the real ones.
+    if !group.placement.is_empty() && !group.placement.contains(&node.0) {
+        return refused(
+            format!("the replica of {} has moved away from node {node}", own.name),
+            format!(
+                "Recover one of the nodes {}. If all of them are lost, save this node's old messages with `ledgermq log salvage`, \
+                 and give up the broker group",
+                listed(&group.placement)
+            ),
+        );
+    }
     if group.leader != 0 || has_majority(group, node.0, |replica| replica.role != "rejoining") {
         let why = format!("{} has not lost its majority", own.name);
         return refused(
