@@ -7,6 +7,7 @@ use proto::admin::{CreateTopicRequest, TopicSettings};
 
 use super::client::*;
 use crate::edge::access::support::{Guarded, all_but};
+use crate::edge::operator::{Operator, keeping};
 use crate::edge::support::*;
 
 const DISPATCH: &str = "INNER_MULTI_DISPATCH";
@@ -137,4 +138,25 @@ async fn a_send_and_its_copies_pass_a_quota_together() {
         assert_eq!(bodies(client.pulls("g", topic, 0).await), [body.as_str()]);
     }
     assert!(!server.node.catalog().topics.contains_key("%LMQ%b"));
+}
+
+#[tokio::test]
+async fn a_full_light_queue_does_not_deny_that_the_topic_has_the_message() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    operator.topic("parent", 1, TopicSettings::default()).await;
+    operator.topic("%LMQ%a", 1, TopicSettings { max_backlog: Some(1), ..keeping() }).await;
+    operator.send("%LMQ%a", &["waits"]).await;
+    let mut sent = message("parent", "one");
+    sent.user_properties.insert(DISPATCH.into(), "%LMQ%a".into());
+    let status = operator.status_of(sent.clone()).await;
+    assert!(
+        status.code() == proto::v2::Code::ProxyTimeout && status.message.contains("%LMQ%a"),
+        "{status:?}"
+    );
+
+    assert_eq!(operator.consume("%LMQ%a", "g", 1).await, ["waits"]);
+    assert_eq!(operator.status_of(sent).await.code(), proto::v2::Code::Ok);
+    assert_eq!(operator.consume("%LMQ%a", "g", 1).await, ["one"]);
+    assert_eq!(operator.stored("parent").await, 1);
 }

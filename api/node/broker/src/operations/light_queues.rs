@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use machine::catalog::Topic;
 use machine::hash::{hash128, release_id};
-use machine::request::MessageLocation;
+use machine::request::{MessageLocation, RequestError};
 use tokio::time::Instant;
 use wire::properties::LIGHT_QUEUES;
 
@@ -239,7 +239,7 @@ pub(super) async fn create(copies: &[Copies<'_>]) -> Result<Vec<Topic>, Fault> {
 /// it stored them.
 ///
 /// # Errors
-/// If one of them was not stored.
+/// If one of them was not stored. The outcome is then unknown: a refusal would tell the client that nothing was stored.
 pub(super) async fn store(
     copies: Vec<Copies<'_>>,
     topics: Vec<Topic>,
@@ -249,7 +249,8 @@ pub(super) async fn store(
     copies.iter_mut().for_each(|(it, _)| it.messages.retain(|(at, _)| originals[*at].outcome.is_ok()));
     copies.retain(|(it, _)| !it.messages.is_empty());
     let Some((any, _)) = copies.first() else { return Ok(()) };
-    let firsts = first_locations(&any.producer.client, originals).await?;
+    let firsts = first_locations(&any.producer.client, originals).await;
+    let firsts = firsts.map_err(|fault| half_done(&any.producer.topic, &fault))?;
     while !copies.is_empty() {
         let mut sends = Vec::new();
         for (Copies { producer, messages }, topic) in
@@ -262,12 +263,27 @@ pub(super) async fn store(
                 NewMessage { copy_key, copy_content, ..copy }
             };
             let messages = messages.into_iter().map(identified).collect();
-            let deadline = producer.client.caller.deadline();
-            sends.push(async move { producer.store(&topic, messages, &[], deadline).await });
+            sends.push(async move { store_in(&producer, &topic, messages).await });
         }
-        for result in try_join_all(sends).await?.into_iter().flatten() {
-            result.outcome?;
-        }
+        // A failure must not cancel the other sends.
+        join_all(sends).await.into_iter().collect::<Result<(), _>>()?;
     }
     Ok(())
+}
+
+async fn store_in(producer: &Producer<'_>, queue: &Topic, copies: Vec<NewMessage>) -> Result<(), Fault> {
+    let (Client { broker, caller, .. }, count) = (&producer.client, copies.len());
+    let results = producer.store(queue, copies, &[], caller.deadline()).await;
+    let stored = results.and_then(|results| results.into_iter().try_for_each(|it| it.outcome.map(drop)));
+    let Err(mut fault) = stored else { return Ok(()) };
+    Box::pin(broker.note_refused_send(caller, &queue.name, vec![(&mut fault, count)])).await;
+    Err(half_done(&queue.name, &fault))
+}
+
+fn half_done(queue: &str, fault: &Fault) -> Fault {
+    let reason = format!(
+        "the send is stored in its topic, but its light queue {queue} may lack it. A repeat with the same message id adds only \
+         the copies, except over RocketMQ 4. The cause: {fault}"
+    );
+    RequestError::Unknown { reason }.into()
 }
