@@ -30,6 +30,7 @@ pub fn frame(bytes: &[u8]) {
     if let Ok(header) = SendHeader::read(&frame) {
         let sent = sent::Sent {
             topic: header.topic,
+            topic_type: Some(machine::catalog::TopicType::Mixed),
             flag: header.flag,
             sys_flag: header.sys_flag,
             born_ms: header.born_ms,

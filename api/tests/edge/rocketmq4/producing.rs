@@ -12,6 +12,7 @@ use testkit::test_deadline;
 use tokio::time::Instant;
 
 use super::client::*;
+use crate::edge::operator::{Operator, keeping};
 use crate::edge::support::*;
 
 #[tokio::test]
@@ -284,4 +285,36 @@ async fn an_absent_producer_group_does_not_stop_the_checks_of_another() {
         stored.expect("committed");
     }
     assert_eq!(client.asked(code::CHECK).await.field("msgId"), "of-p");
+}
+
+#[tokio::test]
+async fn a_time_that_has_passed_still_replaces_a_timer_and_fits_a_topic_for_delays() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    let (key, passed) = (("LEDGERMQ_TIMER_KEY", "k"), ("TIMER_DELIVER_MS", "1700000000000"));
+    server.topic("mixed", TopicType::Mixed, 1).await;
+    client.sends("mixed", "old", &[key, ("TIMER_DELAY_SEC", "3600")]).await.ok();
+    client.sends("mixed", "new", &[key, passed]).await.ok();
+    assert_eq!(operator.consume("mixed", "g", 1).await, ["new"]);
+    assert!(operator.timer_keys("mixed").await.is_empty());
+
+    for (topic, kind) in [("delays", TopicType::Delay), ("plain", TopicType::Normal)] {
+        server.topic(topic, kind, 1).await;
+        client.sends(topic, "late", &[passed]).await.ok();
+        assert_eq!(operator.consume(topic, "g", 1).await, ["late"]);
+    }
+}
+
+#[tokio::test]
+async fn the_error_of_a_batch_counts_the_messages_that_are_stored() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    operator.topic("jobs", 1, proto::admin::TopicSettings { max_backlog: Some(3), ..keeping() }).await;
+    let entry = [&[0; 16][..], &1u32.to_be_bytes(), b"x", &[0, 0]].concat();
+    let fields = [("a", "p"), ("b", "jobs"), ("e", "0"), ("f", "0"), ("g", "0"), ("h", "0"), ("m", "1")];
+    let refused = client.call(code::SEND_SHORT, &fields, &entry.repeat(5)).await;
+    assert!(refused.remark.starts_with("3 messages of the batch are stored"), "{refused:?}");
+    assert_eq!(operator.stored("jobs").await, 3);
 }

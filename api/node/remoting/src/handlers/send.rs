@@ -158,6 +158,7 @@ fn convert(
         ));
     }
     let now_ms = clock::now_ms();
+    let topic_type = handler.broker.facts.catalog().topics.get(&header.topic).map(|topic| topic.kind);
     let convert = |entry: BatchEntry| {
         check_properties(header.properties.len() + entry.properties.len())?;
         // Those of the request apply to all messages. A message's own ones replace them.
@@ -165,6 +166,7 @@ fn convert(
             properties::entries(&header.properties).chain(properties::entries(&entry.properties));
         let sent = Sent {
             topic: header.topic.clone(),
+            topic_type,
             flag: entry.flag,
             sys_flag: header.sys_flag,
             born_ms: header.born_ms,
@@ -209,8 +211,16 @@ fn reply(
 ) -> Result<Reply, Refusal> {
     let store_host = handler.store_host(client);
     let (mut ids, mut keys, mut first, mut recall) = (Vec::new(), Vec::new(), None, None);
+    let stored = results.iter().filter(|result| result.outcome.is_ok()).count();
     for SendResult { message_id, outcome } in results {
-        let accepted = outcome?;
+        // The protocol has one result for a whole batch.
+        let accepted = outcome.map_err(|fault| match Refusal::from(fault) {
+            Refusal::Error(code, why) if stored > 0 => Refusal::Error(
+                code,
+                format!("{stored} messages of the batch are stored, and a repeat stores them again. The others failed: {why}"),
+            ),
+            refusal => refusal,
+        })?;
         let (number, offset) = match accepted.place {
             MessageLocation::Queued(offset) => (number::of_queued(accepted.queue, offset.0), offset.0),
             MessageLocation::Waiting(number) => {

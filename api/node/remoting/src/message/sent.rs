@@ -7,9 +7,10 @@ use broker::check::Rules;
 use broker::message::new::NewMessage;
 use broker::names::{DEAD_LETTERS, RETRIES};
 use bytes::Bytes;
+use machine::catalog::TopicType;
 use machine::settings::RETRY_LEVELS_MS;
 use store::record::{BodyEncoding, MessageRecord};
-use wire::properties::{SHARDING_KEY, is_reserved};
+use wire::properties::{SHARDING_KEY, TIMER_KEY, is_reserved};
 
 use super::{bits, names};
 use crate::commands::Refusal;
@@ -31,6 +32,8 @@ const NOT_STORED: [&str; 8] = [
 pub struct Sent {
     /// The topic.
     pub topic: String,
+    /// The type of that topic, if it exists.
+    pub topic_type: Option<TopicType>,
     /// A number of the program.
     pub flag: i32,
     /// See [`bits`].
@@ -55,7 +58,7 @@ pub fn convert<'p>(
     now_ms: u64,
     new_id: impl FnOnce() -> String,
 ) -> Result<NewMessage, Refusal> {
-    let Sent { topic, flag, sys_flag, born_ms, reconsume_times, body } = sent;
+    let Sent { topic, topic_type, flag, sys_flag, born_ms, reconsume_times, body } = sent;
     let mut delays = Delays::default();
     let (mut message_id, mut keys, mut check_after, mut is_half) = (None, "", None, false);
     let mut record = MessageRecord::default();
@@ -87,7 +90,11 @@ pub fn convert<'p>(
             name => record.properties.push((name.to_owned(), value.to_owned())),
         }
     }
-    let due_ms = delays.settle(now_ms, &mut reserved)?;
+    // As in RocketMQ, a time that has passed is no delay. But the type `delay` and a timer key work only with a due time.
+    let has_timer_key = || record.properties.iter().any(|(name, _)| name == TIMER_KEY);
+    let needs_time =
+        topic_type == Some(TopicType::Delay) || topic_type == Some(TopicType::Mixed) && has_timer_key();
+    let due_ms = delays.settle(now_ms, needs_time, &mut reserved)?;
     record.keys = keys.split(' ').filter(|key| !key.is_empty()).map(str::to_owned).collect();
     if keys.starts_with(' ') || keys.ends_with(' ') || keys.contains("  ") {
         // Consumers get the text as it was sent.
@@ -159,8 +166,13 @@ struct Delays<'p> {
 
 impl Delays<'_> {
     /// Returns the due time, in milliseconds since 1970, and adds the properties that consumers get to `kept`. A level replaces the
-    /// other properties, which only newer clients set.
-    fn settle(&self, now_ms: u64, kept: &mut Vec<(String, String)>) -> Result<Option<u64>, Refusal> {
+    /// other properties, which only newer clients set. A time that has passed is none, or `now_ms` if the message `needs_time`.
+    fn settle(
+        &self,
+        now_ms: u64,
+        needs_time: bool,
+        kept: &mut Vec<(String, String)>,
+    ) -> Result<Option<u64>, Refusal> {
         let mut keep = |name: &str, value: Option<&str>| {
             kept.extend(value.map(|value| (name.to_owned(), value.to_owned())));
         };
@@ -181,7 +193,7 @@ impl Delays<'_> {
         let due_ms: Option<u64> = number(names::DUE_MS, self.due_ms)?;
         let delay_ms = seconds.map(|seconds| seconds.saturating_mul(1_000)).or(ms);
         let due_ms = delay_ms.map(|delay_ms| now_ms.saturating_add(delay_ms)).or(due_ms);
-        let due_ms = due_ms.filter(|due_ms| *due_ms > now_ms);
+        let due_ms = due_ms.filter(|due_ms| needs_time || *due_ms > now_ms).map(|due_ms| due_ms.max(now_ms));
         keep(names::WAS_DUE_MS, due_ms.map(|due_ms| due_ms.to_string()).as_deref());
         Ok(due_ms)
     }
@@ -211,6 +223,7 @@ mod tests {
     fn sent() -> Sent {
         Sent {
             topic: "orders".to_owned(),
+            topic_type: None,
             flag: 0,
             sys_flag: 0,
             born_ms: NOW_MS - 5,

@@ -160,6 +160,7 @@ impl StoredMessage {
         }
         let sent = Sent {
             topic: topic.name.clone(),
+            topic_type: Some(topic.kind),
             flag: self.flag,
             sys_flag,
             born_ms: self.born_ms,
