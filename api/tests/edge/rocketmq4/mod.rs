@@ -5,6 +5,7 @@ mod administration;
 mod as_rocketmq;
 pub mod client;
 mod consuming;
+mod copied_letters;
 mod cut_off;
 mod filters;
 mod kept;

@@ -141,11 +141,14 @@ impl Administrator<'_> {
         let letter = letter.filter(|letter| letter.offset.0 == offset && letter.is_copy());
         let stored = letter.and_then(|letter| MessageRecord::decode(&letter.record).ok());
         let first_queue = stored.as_ref().and_then(original_queue);
-        let found = stored.map(original);
-        let Some((record, attempts)) = found.filter(|(record, _)| !record.topic.starts_with(DEAD_LETTERS))
-        else {
+        let Some((record, attempts)) = stored.map(original) else {
             return Ok(CopyResult::Ended(ResendResult::Unknown));
         };
+        if record.topic.starts_with(DEAD_LETTERS) {
+            let why = "the dead letter names no original topic: save it with `ledgermq dlq export`, and send it with \
+                       `ledgermq send TOPIC --from-file`";
+            return Ok(CopyResult::Refused(Fault::BadRequest(why.into())));
+        }
         let producer = match self.producer(caller, record.topic.clone().into()) {
             Ok(producer) => producer,
             Err(fault) => return Ok(CopyResult::Refused(fault)),

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use broker::Caller;
+use broker::{Caller, Fault};
 use store::record::{BodyEncoding, MessageRecord};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -28,10 +28,10 @@ const OF_DELIVERY: [&str; 5] =
 const OF_LIBRARIES: [&str; 4] = ["rocketmq_RECONSUME_TIMES", "sw8", "sw8-correlation", "sw8-x"];
 
 /// Makes the message with the number `place` a dead letter, if `failed` is a copy of it. Returns `false` if that message is
-/// another one, is deleted, or cannot be moved yet: then the caller must store `failed`.
+/// another one, is deleted, is not the caller's to read, or cannot be moved yet: then the caller must store `failed`.
 ///
 /// # Errors
-/// If the caller may not read that message, or it cannot be read or moved now.
+/// If that message cannot be read or moved now.
 pub async fn abandon(
     handler: &Handler,
     caller: &Caller,
@@ -42,7 +42,11 @@ pub async fn abandon(
 ) -> Result<bool, Refusal> {
     let broker = &handler.broker;
     let Some(at) = queued(place) else { return Ok(false) };
-    let Some((_, _, stored)) = broker.message_at(caller, at, deadline).await? else { return Ok(false) };
+    let found = match broker.message_at(caller, at, deadline).await {
+        Err(Fault::Forbidden(_)) => None,
+        found => found?,
+    };
+    let Some((_, _, stored)) = found else { return Ok(false) };
     let original = MessageRecord::decode(&stored).map_err(Refusal::illegal)?;
     Ok(Labels::of(failed) == Labels::of(&original)
         && has_same_body(handler, caller, failed, original).await?
