@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::check;
+use broker::limits::EDGE_ANSWER_WAIT;
 use broker::names::RETRIES;
 use broker::remote;
 use machine::access::{Action, Target};
@@ -14,7 +15,7 @@ use proto::admin::admin_server::Admin;
 use proto::admin::{self, CreateTopicRequest, DeleteTopicRequest, UpdateTopicRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::attributes::{self, Asked};
 use super::{Call, check_listed, fastjson, known};
@@ -266,10 +267,20 @@ pub async fn forget(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the consumer groups that have read a topic, or subscribe to it.
 pub async fn readers(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("topic")?);
-    known(&broker.node.catalog(), name)?;
+    let catalog = broker.node.catalog();
+    let topics = [known(&catalog, name)?];
     let mut groups: BTreeSet<String> = call.handler.members.subscribers(name).into_iter().collect();
-    let lags = remote::lags(broker, call.deadline).await.lags;
-    groups.extend(lags.into_iter().filter(|lag| lag.topic == name).map(|lag| lag.group));
+    // The lags are a moment old, so they can lack a first commit. But they need no answer from every broker group.
+    let until = call.deadline.min(Instant::now() + EDGE_ANSWER_WAIT);
+    let (lags, subscriptions) = tokio::join!(
+        remote::lags(broker, call.deadline),
+        broker.node.offsets().subscriptions_to(&topics, until)
+    );
+    groups.extend(lags.lags.into_iter().filter(|lag| lag.topic == name).map(|lag| lag.group));
+    let subscriptions = subscriptions.unwrap_or_default();
+    let readers =
+        catalog.consumers.values().filter(|group| subscriptions.contains(&(group.id, topics[0].id)));
+    groups.extend(readers.map(|group| group.name.clone()));
     let clients = remote::clients_of(broker, "", call.deadline).await;
     let subscribed = clients.into_iter().filter(|client| client.topics.iter().any(|topic| topic == name));
     groups.extend(subscribed.map(|client| client.group));
