@@ -239,7 +239,7 @@ fn a_move_to_the_same_node_drops_no_replica() {
     let refused =
         local.client(&["cluster", "move-replica", "g2", "--from", "1", "--to", "1", "--yes"]).code(1);
     assert!(refused.err.contains("node 1 already has g2"), "{refused:?}");
-    assert_eq!(group(&local, "g2")["placement"], json!([1, 2]));
+    assert_eq!(group_at(&local, 1, "g2")["placement"], json!([1, 2]));
 
     let replaced = local.client(&["cluster", "replace-node", "2", "3", "--yes"]).code(0);
     assert!(

@@ -210,7 +210,9 @@ async fn a_removal_without_space_for_the_only_replica_says_so_and_takes_no_vote(
     node.cluster().add_groups(1, Some(vec![NodeId(3)]), deadline).await.expect("a broker group");
     let (refused, status) = loop {
         let status = node.reports().status().await;
-        let is_measured = status.disks.iter().filter(|(_, disk)| disk.total_bytes > 0).count() == 3;
+        let mut disks = status.disks.iter().filter(|(id, disk)| *id != NodeId(3) && disk.total_bytes > 0);
+        let is_measured =
+            disks.clone().count() == 2 && disks.all(|(_, disk)| disk.free_bytes < 2 * SEGMENT_BYTES);
         // A step fails during an election, and can be repeated.
         if is_measured
             && let removal @ (Ok(_) | Err(RequestError::Rejected(_))) =

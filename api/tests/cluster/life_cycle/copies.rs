@@ -151,9 +151,11 @@ fn a_recovery_prefers_a_replica_in_doubt_that_has_more() {
 fn a_replica_that_has_moved_away_is_not_recovered() {
     let mut machines = three();
     machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);
-    // The old node keeps the files until its next start.
+    // The image is the disk of a node that has missed the move.
+    machines.save(1, "image");
     machines.cli(3, &["cluster", "move-replica", "g2", "--from", "n1", "--to", "n2", "--yes"]).code(0);
     [1, 2].into_iter().for_each(|machine| machines.kill(machine));
+    machines.load(1, "image", Image::Files);
     let recover = ["cluster", "recover", "--data", &machines.data(1), "--group", "g2", "--yes"];
     let refused = machines.cli(3, &recover).code(1);
     assert!(refused.err.contains("has moved away from node 1"), "{refused:?}");
