@@ -8,8 +8,8 @@ use store::tables::queues::deleted::Deleted;
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
     FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, IS_DATED, LAST_FLAG_BYTES, LAST_FLAG_FOLLOWERS, LAST_FLAG_LARGE,
-    LAST_FLAG_NOTES_READ, LAST_FLAG_REPEATS, LAST_FLAG_SENDER, LAST_FLAG_TURNS, START_FIRST, START_LAST,
-    START_TIME, SUBSCRIBE_COMMITS, SUBSCRIBE_NAMED, TO_OFFSET,
+    LAST_FLAG_REPEATS, LAST_FLAG_SENDER, LAST_FLAG_TURNS, NOTES_READ, START_FIRST, START_LAST, START_TIME,
+    SUBSCRIBE_COMMITS, SUBSCRIBE_NAMED, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
@@ -346,21 +346,19 @@ fn receive(reader: &mut Reader<'_>) -> Option<Receive> {
 /// The command of a receive. Its last flags and their fields are optional.
 fn with_last_flags(mut receive: Receive, verdicts: Vec<Verdict>, reader: &mut Reader<'_>) -> Option<Command> {
     if !reader.is_empty() {
-        let flags = reader.varint().filter(|flags| *flags != 0)?;
+        let flags = reader.u8().filter(|flags| *flags != 0 || !reader.is_empty())?;
         let isolation = flags
             & !(LAST_FLAG_BYTES
                 | LAST_FLAG_LARGE
                 | LAST_FLAG_SENDER
                 | LAST_FLAG_FOLLOWERS
                 | LAST_FLAG_REPEATS
-                | LAST_FLAG_TURNS
-                | LAST_FLAG_NOTES_READ);
+                | LAST_FLAG_TURNS);
         let isolations = [Isolation::None, Isolation::Receive, Isolation::Client];
-        receive.rules.isolation = isolations.into_iter().find(|it| *it as u64 == isolation)?;
+        receive.rules.isolation = isolations.into_iter().find(|it| *it as u8 == isolation)?;
         receive.rules.takes_followers = flags & LAST_FLAG_FOLLOWERS != 0;
         receive.rules.only_repeats = flags & LAST_FLAG_REPEATS != 0;
         receive.rules.in_turns = flags & LAST_FLAG_TURNS != 0;
-        receive.rules.notes_read = flags & LAST_FLAG_NOTES_READ != 0;
         if flags & LAST_FLAG_BYTES != 0 {
             receive.rules.size.bytes_max = Some(reader.varint32()?);
         }
@@ -373,6 +371,9 @@ fn with_last_flags(mut receive: Receive, verdicts: Vec<Verdict>, reader: &mut Re
         }
         if flags & LAST_FLAG_SENDER != 0 {
             receive.rules.sender = reader.varint()?;
+        }
+        if !reader.is_empty() {
+            receive.rules.notes_read = reader.u8().filter(|byte| *byte == NOTES_READ).map(|_| true)?;
         }
     }
     Some(Command::Receive(ReceiveCommand { receive, verdicts }))

@@ -15,13 +15,14 @@ use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, TopicId};
 use crate::request::{BatchSize, ChangeKind, Filter, Publish, PublishOptions, Receipt, Receive};
 
 /// The optional last flags of a receive. The two bits below them are its isolation.
-pub(super) const LAST_FLAG_BYTES: u64 = 4;
-pub(super) const LAST_FLAG_LARGE: u64 = 8;
-pub(super) const LAST_FLAG_SENDER: u64 = 16;
-pub(super) const LAST_FLAG_FOLLOWERS: u64 = 32;
-pub(super) const LAST_FLAG_REPEATS: u64 = 64;
-pub(super) const LAST_FLAG_TURNS: u64 = 128;
-pub(super) const LAST_FLAG_NOTES_READ: u64 = 256;
+pub(super) const LAST_FLAG_BYTES: u8 = 4;
+pub(super) const LAST_FLAG_LARGE: u8 = 8;
+pub(super) const LAST_FLAG_SENDER: u8 = 16;
+pub(super) const LAST_FLAG_FOLLOWERS: u8 = 32;
+pub(super) const LAST_FLAG_REPEATS: u8 = 64;
+pub(super) const LAST_FLAG_TURNS: u8 = 128;
+/// The optional byte after the fields of the last flags.
+pub(super) const NOTES_READ: u8 = 1;
 
 /// Space for the options of most messages.
 const USUAL_EXTRAS_BYTES: usize = 32;
@@ -113,17 +114,14 @@ pub fn encode_receive_with_verdicts(receive: &Receive, verdicts: &[Verdict]) -> 
 fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
     let BatchSize { bytes_max, large } = receive.rules.size;
     let sender = Some(receive.rules.sender).filter(|sender| *sender != 0);
-    let flags = receive.rules.isolation as u64
+    let flags = receive.rules.isolation as u8
         | bytes_max.map_or(0, |_| LAST_FLAG_BYTES)
         | large.map_or(0, |_| LAST_FLAG_LARGE)
         | sender.map_or(0, |_| LAST_FLAG_SENDER)
         | if receive.rules.takes_followers { LAST_FLAG_FOLLOWERS } else { 0 }
         | if receive.rules.only_repeats { LAST_FLAG_REPEATS } else { 0 }
-        | if receive.rules.in_turns { LAST_FLAG_TURNS } else { 0 }
-        | if receive.rules.notes_read { LAST_FLAG_NOTES_READ } else { 0 };
-    if flags != 0 {
-        put_varint(&mut out, flags);
-    }
+        | if receive.rules.in_turns { LAST_FLAG_TURNS } else { 0 };
+    out.extend((flags != 0 || receive.rules.notes_read).then_some(flags));
     if let Some(bytes_max) = bytes_max {
         put_varint(&mut out, bytes_max.into());
     }
@@ -135,6 +133,7 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
     if let Some(sender) = sender {
         put_varint(&mut out, sender);
     }
+    out.extend(receive.rules.notes_read.then_some(NOTES_READ));
     finish(out)
 }
 
