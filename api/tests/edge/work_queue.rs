@@ -10,6 +10,7 @@ use proto::admin::{self, TopicSettings};
 use proto::v2::{Code, FilterExpression, FilterType, RecallMessageRequest, ReceiveMessageRequest};
 
 use crate::edge::access::support::{Guarded, only};
+use crate::edge::consuming::flow::pause;
 use crate::edge::operator::{Operator, bodies, keeping, keyed, result_of};
 use crate::edge::rocketmq4::client::{Older, Pulled, code, serve};
 use crate::edge::support::*;
@@ -209,7 +210,9 @@ async fn a_consumer_group_of_rocketmq_4_gets_its_dead_letter_as_a_retry() {
 async fn a_retry_follows_a_change_from_pulls_to_receives_that_get_no_message() {
     let (server, operator) = start(2).await;
     let remoting = serve(&server).await;
-    for (name, is_unsubscribed) in [("stays", false), ("returns", true)] {
+    for (name, is_unsubscribed, is_paused) in
+        [("stays", false, false), ("returns", true, false), ("pauses", false, true)]
+    {
         operator.topic(name, 1, TopicSettings::default()).await;
         let mut client = Older::connect(remoting.broker, name).await;
         client.joins(name, name, "*").await.ok();
@@ -232,9 +235,11 @@ async fn a_retry_follows_a_change_from_pulls_to_receives_that_get_no_message() {
                 .expect("reset");
         }
 
+        pause(&server, name, is_paused).await;
         operator.assert_empty(name, name).await;
         assert_eq!(operator.retry(&operator.letters(name, "charge").await).await, [Kind::Resent]);
         assert_eq!(operator.stored(&format!("%RETRY%{name}")).await, 0, "{name}");
+        pause(&server, name, false).await;
         assert_eq!(operator.consume(name, name, 1).await, ["charge"]);
     }
 }

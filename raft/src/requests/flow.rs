@@ -93,15 +93,21 @@ impl Requests {
             .then(|| Box::new(Receive { rules, max_attempts, ..receive.clone() }))
     }
 
-    /// Gives a paused consumer group its cursors in a topic that keeps unacknowledged messages, which keeps them only for its readers.
+    /// Counts the poll of a paused consumer group as a read. It gets its cursors in a topic that keeps unacknowledged messages, which
+    /// keeps them only for its readers. Its existing cursors note the receive, because that decides how a dead letter is retried.
     /// Nothing waits for the command: if it is lost, the next poll proposes it again.
     pub(super) fn subscribe_if_paused(&self, group: &Group, receive: &Receive) -> Result<(), ProposeError> {
-        if self.is_paused(receive.consumer)
-            && self.keeping.contains(&self.router.catalog.latest(), receive.topic)
-            && group.serves(self.router.id)
-            && !group.replica().broker().has_cursor_in(receive.consumer, receive.topic)
-        {
-            let nothing = Receive { max: 0, filter: Filter::All, ..receive.clone() };
+        if !self.is_paused(receive.consumer) || !group.serves(self.router.id) {
+            return Ok(());
+        }
+        let is_new = self.keeping.contains(&self.router.catalog.latest(), receive.topic)
+            && !group.replica().broker().has_cursor_in(receive.consumer, receive.topic);
+        let queues = match is_new {
+            true => receive.queues.clone(),
+            false => group.replica().broker().queues_read_otherwise(receive),
+        };
+        if is_new || !queues.is_empty() {
+            let nothing = Receive { max: 0, filter: Filter::All, queues, ..receive.clone() };
             drop(group.proposer.propose(vec![encode_receive(&nothing)], None)?);
         }
         Ok(())

@@ -29,7 +29,7 @@ async fn topic(server: &Server, name: &str, settings: TopicSettings) {
     server.node.topics().create(topic, test_deadline()).await.expect("the topic is created");
 }
 
-pub(super) async fn pause(server: &Server, name: &str, paused: bool) {
+pub(crate) async fn pause(server: &Server, name: &str, paused: bool) {
     let change = GroupChange { paused: Some(paused), ..GroupChange::default() };
     server.node.topics().update_group(name, change, test_deadline()).await.expect("the group is changed");
 }

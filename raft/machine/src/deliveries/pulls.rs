@@ -136,6 +136,13 @@ impl<T: TableStore> Machine<T> {
         self.cursors.get(&key)?.last_read.or_else(|| self.has_own_place(key).then_some(Read::Receive))
     }
 
+    /// The queues of a receive that have a cursor whose last read the receive would change.
+    pub fn queues_read_otherwise(&self, receive: &Receive) -> Vec<u32> {
+        let learns =
+            |key: &CursorKey| self.cursors.get(key).is_some_and(|cursor| cursor.learns_from(receive));
+        receive.cursors().filter(learns).map(|key| key.queue.number).collect()
+    }
+
     /// Whether the consumer group's last read of a queue was a pull. `None` if it has no cursor there.
     pub fn is_pulled(&self, consumer: ConsumerGroupId, queue: QueueKey) -> Option<bool> {
         self.cursors.get(&CursorKey { consumer, queue }).map(Cursor::is_pulled)
