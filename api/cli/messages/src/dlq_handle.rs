@@ -154,7 +154,7 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     common.output.print(&tally.value(action, group), || tally.sentence(action));
     if tally.topic_gone > 0 {
         note(
-            "note: to send the dead letters of a deleted topic or an expired lite topic as new messages, save them with \
+            "note: to send the dead letters whose topic is gone or unknown as new messages, save them with \
              `ledgermq dlq export`, then use `ledgermq send TOPIC --from-file FILE`",
         );
     }
@@ -278,7 +278,7 @@ impl Tally {
         let rest = [
             (self.already, "were retried or resent before"),
             (self.discarded, "were discarded before"),
-            (self.topic_gone, "belong to a deleted topic or an expired lite topic"),
+            (self.topic_gone, "belong to a deleted or unknown topic, or an expired lite topic"),
             (self.compacted, "would replace newer values of a compacted topic"),
             (
                 self.not_subscribed,

@@ -2,7 +2,6 @@
 
 use machine::access::Role;
 use machine::catalog::TopicType;
-use proto::admin::ResendDeadLettersRequest;
 use proto::admin::resend_result::Kind;
 
 use super::client::*;
@@ -11,7 +10,7 @@ use crate::edge::operator::Operator;
 use crate::edge::support::*;
 
 #[tokio::test]
-async fn the_resend_of_a_dead_letter_without_a_topic_is_refused_and_leaves_it_open() {
+async fn the_resend_of_a_dead_letter_without_a_topic_says_so_and_leaves_it_open() {
     let server = Server::start().await;
     let operator = Operator::at(server.address);
     let mut client = Older::connect(serve(&server).await.broker, "c").await;
@@ -19,10 +18,8 @@ async fn the_resend_of_a_dead_letter_without_a_topic_is_refused_and_leaves_it_op
     client.joins("g", "orders", "*").await.ok();
     client.sends("%DLQ%g", "poison", &[]).await.ok();
 
-    let request =
-        ResendDeadLettersRequest { refusals_as_results: true, ..operator.letters("g", "poison").await };
-    let results = operator.admin().resend_dead_letters(request).await.unwrap().into_inner().results;
-    assert!(results[0].kind() == Kind::Refused && results[0].reason.contains("dlq export"), "{results:?}");
+    let resent = operator.admin().resend_dead_letters(operator.letters("g", "poison").await).await;
+    assert_eq!(resent.unwrap().into_inner().results[0].kind(), Kind::TopicGone);
     assert_eq!(operator.letters("g", "poison").await.places.len(), 1);
 }
 

@@ -145,9 +145,8 @@ impl Administrator<'_> {
             return Ok(CopyResult::Ended(ResendResult::Unknown));
         };
         if record.topic.starts_with(DEAD_LETTERS) {
-            let why = "the dead letter names no original topic: save it with `ledgermq dlq export`, and send it with \
-                       `ledgermq send TOPIC --from-file`";
-            return Ok(CopyResult::Refused(Fault::BadRequest(why.into())));
+            // It names no original topic. A refusal would stop an older command before the other dead letters.
+            return Ok(CopyResult::Ended(ResendResult::TopicGone));
         }
         let producer = match self.producer(caller, record.topic.clone().into()) {
             Ok(producer) => producer,
