@@ -41,7 +41,7 @@ const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// What is left of a lost broker group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remains {
-    /// The running nodes whose replica has entries, each with its last index. The newest log comes first.
+    /// The running nodes whose replica has entries, each with its last index. The best one for a recovery comes first.
     pub survivors: Vec<(NodeId, u64)>,
     /// The nodes with a replica that do not answer. Their data may still exist.
     pub silent: Vec<NodeId>,
@@ -63,10 +63,13 @@ impl Membership {
             replicas.retain(|replica| replica.last_index > 1);
             // Not by what is applied: after a restart a replica applies nothing until it has a leader.
             // The last entries of a longer log with an older term were never committed.
-            replicas.sort_by_key(|replica| {
-                Reverse((replica.last_term, replica.last_index, lost.voters.contains(&replica.node)))
-            });
+            // A replica that has moved away comes last: it can only be salvaged.
             let placement = self.router.placement(group);
+            replicas.sort_by_key(|replica| {
+                let (is_placed, votes) =
+                    (placement.contains(&replica.node), lost.voters.contains(&replica.node));
+                Reverse((is_placed, replica.last_term, replica.last_index, votes))
+            });
             let silent = status.nodes.iter().filter(|node| !node.alive).map(|node| node.info.id);
             Ok(Remains {
                 survivors: replicas.iter().map(|replica| (replica.node, replica.last_index)).collect(),

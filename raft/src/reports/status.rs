@@ -277,7 +277,7 @@ impl Reports {
             let catalog = self.router.catalog.latest();
             let status = |id: RaftGroupId| {
                 let placed = catalog.placements.get(&id).map(|placement| placement.iter().copied().collect());
-                GroupStatus { placed, ..group_status(id, &answers) }
+                placed_status(id, placed, &answers)
             };
             let groups = self.router.all_groups().into_iter().map(status).collect();
             let disk = |(info, answer): &(NodeInfo, Option<peer::StatusResponse>)| {
@@ -351,8 +351,23 @@ impl Reports {
     }
 }
 
+/// A node, and its status if it has answered.
+type Answered = (NodeInfo, Option<peer::StatusResponse>);
+
+/// As [`group_status`]. A replica that has moved away can have a newer term, as after `cluster recover`. It must not hide the leader
+/// of the placed replicas, or the broker group would count as lost.
+fn placed_status(group: RaftGroupId, placed: Option<Vec<NodeId>>, answers: &[Answered]) -> GroupStatus {
+    let mut status = group_status(group, answers);
+    if let Some(placed) = placed.as_ref().filter(|_| status.leader.is_none()) {
+        let answers: Vec<Answered> =
+            answers.iter().filter(|(info, _)| placed.contains(&info.id)).cloned().collect();
+        status = Some(group_status(group, &answers)).filter(|it| it.leader.is_some()).unwrap_or(status);
+    }
+    GroupStatus { placed, ..status }
+}
+
 /// Combines the answers about one Raft group. The newest term determines the leader.
-fn group_status(group: RaftGroupId, answers: &[(NodeInfo, Option<peer::StatusResponse>)]) -> GroupStatus {
+fn group_status(group: RaftGroupId, answers: &[Answered]) -> GroupStatus {
     let mut status = GroupStatus {
         group,
         leader: None,
@@ -443,6 +458,19 @@ mod tests {
             ..Default::default()
         };
         (info, Some(peer::StatusResponse { replicas: vec![replica], ..Default::default() }))
+    }
+
+    #[test]
+    fn a_replica_that_has_moved_away_does_not_hide_the_leader() {
+        let mut recovered = answer(4, "candidate", &[4]);
+        let replica = &mut recovered.1.as_mut().unwrap().replicas[0];
+        (replica.term, replica.leader) = (9, 0);
+        let answers = [answer(1, "leader", &[1, 2, 3]), answer(2, "follower", &[1, 2, 3]), recovered];
+        let status =
+            |placed: [u64; 3]| placed_status(RaftGroupId(1), Some(placed.map(NodeId).into()), &answers);
+        let healthy = status([1, 2, 3]);
+        assert_eq!((healthy.leader, healthy.voters.len()), (Some(NodeId(1)), 3));
+        assert_eq!(status([1, 2, 4]).leader, None);
     }
 
     #[test]

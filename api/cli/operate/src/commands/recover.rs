@@ -11,7 +11,7 @@ use serde::Serialize;
 use store::disk::RealDisk;
 use terminal::ask;
 use terminal::exit::Failure;
-use terminal::output::{ConfirmArgs, Format, OutputArgs, prompt, spinner};
+use terminal::output::{ConfirmArgs, Format, OutputArgs, note, prompt, spinner};
 use terminal::target::TargetArgs;
 use wire::moment::print_unix_ms;
 use wire::table::table;
@@ -217,8 +217,16 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             "Name a running node of its cluster, and stop all copies of this node".to_owned(),
         );
     };
+    if group.leader != 0 || has_majority(group, node.0, |replica| replica.role != "rejoining") {
+        let why = format!("{} has not lost its majority", own.name);
+        return refused(
+            why,
+            format!("Start node {node}. If it does not start or vote, its log says what to do"),
+        );
+    }
+    let is_placed = |id: u64| group.placement.is_empty() || group.placement.contains(&id);
     // The cluster would not use that replica, and its new term would hide the leader of the real ones.
-    if !group.placement.is_empty() && !group.placement.contains(&node.0) {
+    if !is_placed(node.0) {
         return refused(
             format!("the replica of {} has moved away from node {node}", own.name),
             format!(
@@ -228,14 +236,8 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             ),
         );
     }
-    if group.leader != 0 || has_majority(group, node.0, |replica| replica.role != "rejoining") {
-        let why = format!("{} has not lost its majority", own.name);
-        return refused(
-            why,
-            format!("Start node {node}. If it does not start or vote, its log says what to do"),
-        );
-    }
-    if let Some(better) = better_replica(own, &group.replicas) {
+    let (placed, moved): (Vec<_>, Vec<_>) = group.replicas.iter().cloned().partition(|it| is_placed(it.node));
+    if let Some(better) = better_replica(own, &placed) {
         return refused(
             format!("node {better} has entries of {} that this node lacks", own.name),
             format!("Start node {node}. Then stop node {better}, and recover that one"),
@@ -251,6 +253,13 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             "Name a node that reaches the others. If a majority of the nodes is lost, leave out --group"
                 .to_owned(),
         );
+    }
+    if let Some(better) = better_replica(own, &moved) {
+        note(&format!(
+            "warning: node {better} has entries of {} that this node lacks, in a replica that has moved away. Stop node {better}, and \
+             save its messages with `ledgermq log salvage` before you start it again",
+            own.name
+        ));
     }
     Ok(())
 }
