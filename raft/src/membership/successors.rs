@@ -169,7 +169,12 @@ impl Membership {
         removed: NodeId,
         deadline: Instant,
     ) -> Result<bool, RequestError> {
-        let Some(to) = self.free_node(status, group, removed) else { return Ok(true) };
+        if group.placed.is_none() {
+            return Ok(true);
+        }
+        // The earlier moves of this removal have taken space.
+        let status = ClusterStatus { disks: self.reports.status().await.disks, ..status.clone() };
+        let Some(to) = self.free_node(&status, group, removed) else { return Ok(true) };
         loop {
             match self.move_replica(group.group, removed, to, deadline).await {
                 Ok(progress) if progress.done => return Ok(true),

@@ -210,7 +210,8 @@ fn voters_after(before: &ClusterView, after: &ClusterView) -> Vec<GroupVoters> {
         let added = group.voters.iter().copied().filter(is_new).collect();
         GroupVoters { group: group.name.clone(), voters: group.voters.clone(), added }
     };
-    after.groups.iter().map(of).collect()
+    // A node that has just been removed may not know the voters.
+    after.groups.iter().filter(|group| !group.voters.is_empty()).map(of).collect()
 }
 
 /// A line for each node that got votes, and one for the Raft groups that tolerate no failure.
