@@ -7,7 +7,7 @@ use machine::by_name::ByName;
 use machine::catalog::Catalog;
 use machine::command::encode_receive;
 use machine::names::{ConsumerGroupId, TopicId};
-use machine::request::{Filter, Receive, TopicRules};
+use machine::request::{BatchSize, Filter, Receive, TopicRules};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
@@ -107,7 +107,9 @@ impl Requests {
             false => group.replica().broker().queues_read_otherwise(receive),
         };
         if is_new || !queues.is_empty() {
-            let nothing = Receive { max: 0, filter: Filter::All, queues, ..receive.clone() };
+            // A large batch has its own maximum.
+            let rules = TopicRules { size: BatchSize::default(), ..receive.rules };
+            let nothing = Receive { max: 0, filter: Filter::All, queues, rules, ..receive.clone() };
             drop(group.proposer.propose(vec![encode_receive(&nothing)], None)?);
         }
         Ok(())

@@ -68,6 +68,28 @@ async fn a_paused_group_gets_nothing_until_it_is_resumed() {
 }
 
 #[tokio::test]
+async fn the_large_poll_of_a_paused_group_leases_nothing() {
+    let server = Server::start().await;
+    let operator = crate::edge::operator::Operator::at(server.address);
+    operator.topic("kept", 1, crate::edge::operator::keeping()).await;
+    operator.topic("subscribed", 1, Default::default()).await;
+    group(&server, "g", GroupSettings { paused: true, ..GroupSettings::default() }).await;
+    operator.subscribe("g", "subscribed").await;
+    let client = server.client("c1").await;
+    for topic in ["kept", "subscribed"] {
+        client.send(message(topic, "x")).await;
+        let large = proto::v2::ReceiveMessageRequest { batch_size: 100, ..receive(topic, "g", 300) };
+        assert_eq!(client.receive(large).await.0.code(), Code::MessageNotFound);
+    }
+    pause(&server, "g", false).await;
+    for topic in ["kept", "subscribed"] {
+        let (_, received) = client.receive(receive(topic, "g", 20_000)).await;
+        let attempts: Vec<_> = received.iter().map(|it| system(it).delivery_attempt).collect();
+        assert_eq!(attempts, [Some(1)], "{topic}");
+    }
+}
+
+#[tokio::test]
 async fn a_group_has_no_more_in_flight_than_its_bound() {
     let server = Server::start().await;
     topic(&server, "t", TopicSettings::default()).await;
