@@ -355,13 +355,17 @@ impl Reports {
 type Answered = (NodeInfo, Option<peer::StatusResponse>);
 
 /// As [`group_status`]. A replica that has moved away can have a newer term, as after `cluster recover`. It must not hide the leader
-/// of the placed replicas, or the broker group would count as lost.
+/// or the voters of the placed replicas, or the broker group would count as lost.
 fn placed_status(group: RaftGroupId, placed: Option<Vec<NodeId>>, answers: &[Answered]) -> GroupStatus {
     let mut status = group_status(group, answers);
     if let Some(placed) = placed.as_ref().filter(|_| status.leader.is_none()) {
         let answers: Vec<Answered> =
             answers.iter().filter(|(info, _)| placed.contains(&info.id)).cloned().collect();
-        status = Some(group_status(group, &answers)).filter(|it| it.leader.is_some()).unwrap_or(status);
+        match group_status(group, &answers) {
+            led @ GroupStatus { leader: Some(_), .. } => status = led,
+            GroupStatus { voters, .. } if !voters.is_empty() => status.voters = voters,
+            _ => {}
+        }
     }
     GroupStatus { placed, ..status }
 }
@@ -471,6 +475,8 @@ mod tests {
         let healthy = status([1, 2, 3]);
         assert_eq!((healthy.leader, healthy.voters.len()), (Some(NodeId(1)), 3));
         assert_eq!(status([1, 2, 4]).leader, None);
+        let electing = status([2, 3, 5]);
+        assert_eq!((electing.leader, electing.voters.len()), (None, 3));
     }
 
     #[test]

@@ -142,13 +142,19 @@ fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView, level
             replica.last_index
         ));
     }
-    if let Some(best) = loss.survivors.first() {
-        lines.push(format!(
+    let placement = view.groups.iter().find(|known| known.name == group).and_then(|it| it.placement.as_ref());
+    lines.extend(loss.survivors.first().map(|best| match placement.is_none_or(|it| it.contains(&best.node)) {
+        true => format!(
             "To keep its messages, do not give up {group}. Stop {}, and run there: ledgermq cluster recover --data DIR --group \
              {group}",
             node(best.node)
-        ));
-    }
+        ),
+        false => format!(
+            "That replica has moved away, so it cannot be recovered. To save its messages, stop {}, and run there before its next \
+             start: ledgermq log salvage DIR --group {group} --to FILE",
+            node(best.node)
+        ),
+    }));
     if !loss.silent_nodes.is_empty() {
         let nodes: Vec<String> = loss.silent_nodes.iter().map(|id| node(*id)).collect();
         lines.push(format!(

@@ -11,7 +11,7 @@ use serde::Serialize;
 use store::disk::RealDisk;
 use terminal::ask;
 use terminal::exit::Failure;
-use terminal::output::{ConfirmArgs, Format, OutputArgs, note, prompt, spinner};
+use terminal::output::{ConfirmArgs, Format, OutputArgs, prompt, spinner};
 use terminal::target::TargetArgs;
 use wire::moment::print_unix_ms;
 use wire::table::table;
@@ -243,6 +243,20 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             format!("Start node {node}. Then stop node {better}, and recover that one"),
         );
     }
+    // That replica would stop its node when it meets the recovered one.
+    if let Some(better) = better_replica(own, &moved) {
+        return refused(
+            format!(
+                "node {better} has entries of {} that this node lacks, in a replica that has moved away",
+                own.name
+            ),
+            format!(
+                "Start node {node}, and stop node {better}. There, save the messages with `ledgermq log salvage`, and discard the \
+                 replica with `ledgermq cluster repair {better} --data DIR --group {}`. Start node {better}, and repeat this recovery",
+                own.name
+            ),
+        );
+    }
     // The stopped node may be the one that `meta` misses for a leader.
     if status.groups.iter().any(|meta| meta.name == "meta" && !has_majority(meta, node.0, |_| true)) {
         return refused(
@@ -253,13 +267,6 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             "Name a node that reaches the others. If a majority of the nodes is lost, leave out --group"
                 .to_owned(),
         );
-    }
-    if let Some(better) = better_replica(own, &moved) {
-        note(&format!(
-            "warning: node {better} has entries of {} that this node lacks, in a replica that has moved away. Stop node {better}, and \
-             save its messages with `ledgermq log salvage` before you start it again",
-            own.name
-        ));
     }
     Ok(())
 }
