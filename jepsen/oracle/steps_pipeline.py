@@ -48,7 +48,10 @@ def _like(result: Message, job: Message, same: str) -> Message:
         return result
     # A compacted topic has the key as the message group.
     group = job.key if result.message_group and result.message_group == result.key else result.message_group
-    return replace(result, number=job.number, key=job.key, tag=job.tag, message_group=group)
+    # An id is no identity over RocketMQ 4, and a job with a timer key has no business key. So such a result can be the repeat of an
+    # earlier message with that key, and only a body of its own shows whether it was stored.
+    number = result.number if result.protocol == 4 and job.timer_key else job.number
+    return replace(result, number=number, key=job.key, tag=job.tag, message_group=group)
 
 
 def _send(world: World, origin: Topic, message: Message, jobs: list[Message], has_ended: bool) -> bool:
