@@ -22,3 +22,4 @@ pub mod spread_zones;
 mod steps;
 pub mod tier;
 pub mod voters;
+mod voters_left;

@@ -1,13 +1,11 @@
 //! `ledgermq cluster add-node`, `remove-node`, `replace-node`, `add-groups` and `drain`
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::access::Broker;
 use doctor::cluster_view::{ClusterView, GroupView, NodeView};
 use proto::admin;
-use serde::Serialize;
 use serde_json::json;
 use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, note, progress, spinner};
@@ -17,6 +15,7 @@ use wire::values::parse_duration;
 use super::move_replica::move_replica;
 use super::steps::{STEP, Steps};
 use super::voters::change_voter;
+use super::voters_left::{voters_after, votes_text};
 
 /// Time between two checks of the progress.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
@@ -192,48 +191,6 @@ pub async fn remove(node: &str, args: WaitArgs, confirm: ConfirmArgs) -> Result<
         )
     });
     Ok(())
-}
-
-/// The voters of a Raft group after the removal of a node.
-#[derive(Debug, Serialize)]
-struct GroupVoters {
-    group: String,
-    voters: Vec<u64>,
-    /// Those that had no vote before.
-    added: Vec<u64>,
-}
-
-fn voters_after(before: &ClusterView, after: &ClusterView) -> Vec<GroupVoters> {
-    let of = |group: &GroupView| {
-        let old = before.groups.iter().find(|old| old.name == group.name);
-        let is_new = |id: &u64| old.is_some_and(|old| !old.voters.contains(id));
-        let added = group.voters.iter().copied().filter(is_new).collect();
-        GroupVoters { group: group.name.clone(), voters: group.voters.clone(), added }
-    };
-    // A node that has just been removed may not know the voters.
-    after.groups.iter().filter(|group| !group.voters.is_empty()).map(of).collect()
-}
-
-/// A line for each node that got votes, and one for the Raft groups that tolerate no failure.
-fn votes_text(groups: &[GroupVoters]) -> String {
-    let names = |fits: &dyn Fn(&GroupVoters) -> bool| {
-        let names = groups.iter().filter(|group| fits(group)).map(|group| group.group.as_str());
-        names.collect::<Vec<_>>().join(", ")
-    };
-    let mut text = String::new();
-    let added: BTreeSet<u64> = groups.iter().flat_map(|group| group.added.iter().copied()).collect();
-    for node in added {
-        let names = names(&|group| group.added.contains(&node));
-        text.push_str(&format!("\nnode {node} is now a voter in {names}"));
-    }
-    let weak = names(&|group| group.voters.len() == 2);
-    if !weak.is_empty() {
-        text.push_str(&format!(
-            "\nonly two voters are left in {weak}: both must run. Add a node, or give another one a vote with `ledgermq \
-             cluster add-voter NODE --group GROUP`"
-        ));
-    }
-    text
 }
 
 async fn remove_until(broker: &Broker, node: &str, until: Instant) -> Result<(), Failure> {
@@ -463,28 +420,6 @@ mod tests {
         assert_eq!(changes(&[1, 2], false), [(4, true)], "the command was interrupted");
         assert!(changes(&[1, 3, 4], true).is_empty(), "only two voters would be left");
         assert!(changes(&[1, 2, 5], true).is_empty(), "the old node has no vote");
-    }
-
-    #[test]
-    fn a_removal_names_the_new_voters_and_the_groups_at_risk() {
-        let view = |groups: &[(&str, &[u64])]| {
-            let group = |(name, voters): &(&str, &[u64])| admin::BrokerGroup {
-                name: name.to_string(),
-                voters: voters.to_vec(),
-                ..Default::default()
-            };
-            let groups = groups.iter().map(group).collect();
-            ClusterView::from(admin::ClusterStatusResponse { groups, ..Default::default() })
-        };
-        let before = view(&[("meta", &[1, 2, 3]), ("g1", &[1, 2, 3]), ("g2", &[1, 2, 3])]);
-        let after = view(&[("meta", &[1, 2, 4]), ("g1", &[1, 2, 4]), ("g2", &[1, 2])]);
-        let groups = voters_after(&before, &after);
-        let text = votes_text(&groups);
-        let expected = "\nnode 4 is now a voter in meta, g1\nonly two voters are left in g2: both must run.";
-        assert!(text.starts_with(expected), "{text}");
-        let value = json!({ "group": "g1", "voters": [1, 2, 4], "added": [4] });
-        assert_eq!(serde_json::to_value(&groups[1]).expect("JSON"), value);
-        assert_eq!(votes_text(&voters_after(&before, &ClusterView::default())), "");
     }
 
     #[test]
