@@ -160,8 +160,8 @@ impl Membership {
         Some(successor.unwrap_or((removed, false)))
     }
 
-    /// Moves the replica of a placed broker group from `removed` to a free node. Returns whether it has moved, or cannot
-    /// and need not.
+    /// Moves the replica of a placed broker group from `removed` to a free node. Returns whether the removal can continue.
+    /// A refused move fails the removal only if no other replica can vote.
     async fn move_removed_replica(
         &self,
         status: &ClusterStatus,

@@ -84,7 +84,8 @@ impl<T: TableStore> Machine<T> {
         let cursors = || self.cursors.range(at(0)..=at(u32::MAX));
         let last_lease = cursors().map(|(_, cursor)| cursor.last_lease).max();
         let has_read = |read| cursors().any(|(key, _)| self.last_read(*key) == Some(read));
-        // If it has read in both ways, leases count: a retry in a cursor is never lost, but nobody may read the topic of retries.
+        // If the consumer group has both pulled and received, the receive counts. A retry in a cursor is never lost, whereas the
+        // topic of retries may have no reader.
         let has_leased = is_dated && has_read(Read::Receive)
             || self.deleted_subscriptions.has_leased(at(0)) && !has_read(Read::Pull);
         // The time is needed without a cursor, too: a late commit would create one.

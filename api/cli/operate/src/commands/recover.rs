@@ -231,7 +231,7 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             format!("the replica of {} has moved away from node {node}", own.name),
             format!(
                 "Recover one of the nodes {}. If all of them are lost, save this node's old messages with `ledgermq log salvage`, \
-                 and give up the broker group",
+                 then run `ledgermq cluster give-up`",
                 listed(&group.placement)
             ),
         );
