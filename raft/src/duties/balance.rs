@@ -172,6 +172,7 @@ mod tests {
             committed: 5000,
             voters: (1..=3).map(NodeId).collect(),
             replicas: (1..=3).map(replica).collect(),
+            moved: Vec::new(),
             placed: None,
         };
         ClusterStatus {
@@ -179,7 +180,6 @@ mod tests {
             disks: (1..=3).map(|id| (NodeId(id), DiskStatus::default())).collect(),
             programs: (1..=3).map(|id| (NodeId(id), program.clone())).collect(),
             groups: leaders.iter().enumerate().map(group).collect(),
-            moved: Vec::new(),
             leaders_chosen: false,
         }
     }

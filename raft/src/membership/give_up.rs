@@ -58,9 +58,8 @@ impl Membership {
     pub fn remains(&self, group: RaftGroupId, deadline: Instant) -> Reply<'_, Remains> {
         Box::pin(async move {
             let (status, lost) = self.check_lost(group, deadline).await?;
-            let mut replicas = lost.replicas.clone();
             // The first leader writes the entries up to 1.
-            replicas.retain(|replica| replica.last_index > 1);
+            let mut replicas: Vec<_> = lost.on_disks().filter(|replica| replica.last_index > 1).collect();
             // Not by what is applied: after a restart a replica applies nothing until it has a leader.
             // The last entries of a longer log with an older term were never committed.
             // A replica that has moved away comes last: it can only be salvaged.

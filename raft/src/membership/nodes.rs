@@ -311,7 +311,7 @@ mod tests {
                 open.set_moved(true);
             }
             let status = cluster.reports.status().await;
-            if status.moved == [(NodeId(1), group)] {
+            if status.groups.iter().any(|known| known.group == group && !known.moved.is_empty()) {
                 break status;
             }
             assert!(Instant::now() < deadline, "the replica never moves: {status:?}");

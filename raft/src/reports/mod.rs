@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod cause;
+mod combine;
 mod dead_jobs;
 pub(crate) mod digest;
 pub(crate) mod growth;

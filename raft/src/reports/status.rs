@@ -20,6 +20,7 @@ use crate::limits::LEADERS_CHOSEN_FOR;
 use crate::options::WhenFull;
 use crate::platform;
 use crate::reports::Reports;
+use crate::reports::combine::{group_status, placed_status};
 use crate::space::{DiskLevel, DiskStatus};
 use crate::tls::OwnCertificate;
 
@@ -65,6 +66,9 @@ pub struct GroupStatus {
     pub voters: Vec<NodeId>,
     /// The replicas that answered.
     pub replicas: Vec<ReplicaStatus>,
+    /// The replicas whose nodes know that they have moved away. They have no say, but their files can have entries that no other
+    /// replica has. An older version reports only that it has one.
+    pub moved: Vec<ReplicaStatus>,
     /// The placement, in ascending order. `None` if all nodes have a replica.
     pub placed: Option<Vec<NodeId>>,
 }
@@ -95,8 +99,6 @@ pub struct ClusterStatus {
     pub programs: Vec<(NodeId, ProgramStatus)>,
     /// Every Raft group.
     pub groups: Vec<GroupStatus>,
-    /// Replicas that moved to other nodes, and whose data is still on these.
-    pub moved: Vec<(NodeId, RaftGroupId)>,
     /// Whether an operator has recently chosen leaders, through any node that answered.
     pub leaders_chosen: bool,
 }
@@ -105,8 +107,14 @@ impl ClusterStatus {
     /// Whether a node has the data of a replica. It continues with it if the replica moves back.
     pub(crate) fn has_data(&self, node: NodeId, group: RaftGroupId) -> bool {
         let of_group = self.groups.iter().find(|status| status.group == group);
-        let has_replica = |status: &GroupStatus| status.replicas.iter().any(|replica| replica.node == node);
-        of_group.is_some_and(has_replica) || self.moved.contains(&(node, group))
+        of_group.is_some_and(|status| status.on_disks().any(|replica| replica.node == node))
+    }
+}
+
+impl GroupStatus {
+    /// All replicas on the disks of the nodes that answered, including those that have moved away.
+    pub(crate) fn on_disks(&self) -> impl Iterator<Item = &ReplicaStatus> {
+        self.replicas.iter().chain(&self.moved)
     }
 }
 
@@ -145,7 +153,7 @@ impl ProgramStatus {
     }
 }
 
-const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", ROLE_REJOINING];
+pub(super) const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", ROLE_REJOINING];
 
 fn name_of(role: Role) -> &'static str {
     match role {
@@ -233,6 +241,7 @@ impl Reports {
     /// This node's part of the status.
     pub(crate) fn own_status(&self) -> peer::StatusResponse {
         let moved = self.router.groups.open().filter(|group| group.has_moved());
+        let moved_replicas: Vec<_> = moved.map(|group| self.replica_status(group)).collect();
         let live = self.router.presence.live().latest();
         let missed = self.router.peers.ids().into_iter().filter(|id| self.router.presence.is_missed(*id));
         let certificate = self.tls.own_certificate();
@@ -246,7 +255,8 @@ impl Reports {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             wall_clock_ms: platform::wall_ms(),
             reads_up_to: self.reads_up_to.0,
-            moved: moved.map(|group| group.id.0).collect(),
+            moved: moved_replicas.iter().map(|replica| replica.group).collect(),
+            moved_replicas,
             leaders_chosen: self.has_chosen_leaders(),
             peer_addresses: live.iter().map(|info| info.peer.clone()).collect(),
             unreached: missed.map(|id| id.0).collect(),
@@ -284,11 +294,6 @@ impl Reports {
                 Some((info.id, disk_in(answer.as_ref()?.disk.as_ref()?)))
             };
             let disks = answers.iter().filter_map(disk).collect();
-            let moved = answers.iter().flat_map(|(info, answer)| {
-                let groups = answer.iter().flat_map(|answer| &answer.moved);
-                groups.map(move |group| (info.id, RaftGroupId(*group)))
-            });
-            let moved = moved.collect();
             let mut answered = answers.iter().filter_map(|(_, answer)| answer.as_ref());
             let leaders_chosen = answered.any(|answer| answer.leaders_chosen);
             let nodes = answers
@@ -300,7 +305,7 @@ impl Reports {
                     NodeStatus { info, alive: answer.is_some(), pid, joining, draining }
                 })
                 .collect();
-            ClusterStatus { nodes, disks, programs, groups, moved, leaders_chosen }
+            ClusterStatus { nodes, disks, programs, groups, leaders_chosen }
         })
     }
 
@@ -351,139 +356,7 @@ impl Reports {
     }
 }
 
-/// A node, and its status if it has answered.
-type Answered = (NodeInfo, Option<peer::StatusResponse>);
-
-/// As [`group_status`]. A replica that has moved away can have a newer term, as after `cluster recover`. It must not hide the leader
-/// or the voters of the placed replicas, or the broker group would count as lost.
-fn placed_status(group: RaftGroupId, placed: Option<Vec<NodeId>>, answers: &[Answered]) -> GroupStatus {
-    let mut status = group_status(group, answers);
-    if let Some(placed) = placed.as_ref().filter(|_| status.leader.is_none()) {
-        let answers: Vec<Answered> =
-            answers.iter().filter(|(info, _)| placed.contains(&info.id)).cloned().collect();
-        match group_status(group, &answers) {
-            led @ GroupStatus { leader: Some(_), .. } => status = led,
-            GroupStatus { voters, .. } if !voters.is_empty() => status.voters = voters,
-            _ => {}
-        }
-    }
-    GroupStatus { placed, ..status }
-}
-
-/// Combines the answers about one Raft group. The newest term determines the leader.
-fn group_status(group: RaftGroupId, answers: &[Answered]) -> GroupStatus {
-    let mut status = GroupStatus {
-        group,
-        leader: None,
-        term: 0,
-        committed: 0,
-        voters: Vec::new(),
-        replicas: Vec::new(),
-        placed: None,
-    };
-    let mut known_by = (0, false, 0);
-    let (mut unheard, mut rejoining) = (Vec::new(), Vec::new());
-    for (info, answer) in answers {
-        let Some(replica) = answer
-            .as_ref()
-            .and_then(|answer| answer.replicas.iter().find(|replica| replica.group == group.0))
-        else {
-            continue;
-        };
-        if replica.term > status.term {
-            status.term = replica.term;
-            status.leader = None;
-        }
-        if replica.term == status.term && replica.leader != 0 {
-            status.leader = Some(NodeId(replica.leader));
-        }
-        status.committed = status.committed.max(replica.committed_index);
-        if replica.unheard {
-            unheard.push((info.id, replica.term));
-        }
-        // A repaired replica keeps its vote, so a former leader still names itself, although its log is empty.
-        let may_vote = replica.role != ROLE_REJOINING;
-        if !may_vote {
-            rejoining.push(info.id);
-        }
-        let knows = (replica.term, may_vote && replica.leader == info.id.0, replica.last_index);
-        if known_by <= knows {
-            known_by = knows;
-            status.voters = replica.voters.iter().copied().map(NodeId).collect();
-        }
-        status.replicas.push(ReplicaStatus {
-            node: info.id,
-            role: ROLES.iter().find(|role| **role == replica.role).copied().unwrap_or("unknown"),
-            term: replica.term,
-            last_index: replica.last_index,
-            last_term: replica.last.map_or(0, |id| id.term),
-            in_doubt: replica.in_doubt,
-            applied_index: replica.applied_index,
-            durable_index: replica.durable_index,
-            first_index: replica.first_index,
-            snapshot_index: replica.snapshot_index,
-        });
-    }
-    // A leader that does not answer, must not vote, or has no quorum, does not count.
-    let answered = |id: NodeId| answers.iter().any(|(info, answer)| info.id == id && answer.is_some());
-    let term = status.term;
-    status.leader = status
-        .leader
-        .filter(|id| answered(*id) && !rejoining.contains(id) && !unheard.contains(&(*id, term)));
-    status
-}
-
 /// Whether `other` is a later node with the name and the address of `own`. It cannot run while `own` does.
 pub(crate) fn was_in_place_of(own: &NodeInfo, other: &NodeInfo) -> bool {
     other.id > own.id && (&other.name, &other.peer) == (&own.name, &own.peer)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn answer(node: u64, role: &str, voters: &[u64]) -> (NodeInfo, Option<peer::StatusResponse>) {
-        let info = NodeInfo {
-            id: NodeId(node),
-            name: String::new(),
-            grpc: String::new(),
-            http: String::new(),
-            peer: String::new(),
-            incarnation: 1,
-            zone: String::new(),
-        };
-        let replica = peer::ReplicaStatus {
-            group: 1,
-            term: 1,
-            leader: 1,
-            role: role.to_owned(),
-            last_index: if voters.is_empty() { 0 } else { 4 },
-            voters: voters.to_vec(),
-            ..Default::default()
-        };
-        (info, Some(peer::StatusResponse { replicas: vec![replica], ..Default::default() }))
-    }
-
-    #[test]
-    fn a_replica_that_has_moved_away_does_not_hide_the_leader() {
-        let mut recovered = answer(4, "candidate", &[4]);
-        let replica = &mut recovered.1.as_mut().unwrap().replicas[0];
-        (replica.term, replica.leader) = (9, 0);
-        let answers = [answer(1, "leader", &[1, 2, 3]), answer(2, "follower", &[1, 2, 3]), recovered];
-        let status =
-            |placed: [u64; 3]| placed_status(RaftGroupId(1), Some(placed.map(NodeId).into()), &answers);
-        let healthy = status([1, 2, 3]);
-        assert_eq!((healthy.leader, healthy.voters.len()), (Some(NodeId(1)), 3));
-        assert_eq!(status([1, 2, 4]).leader, None);
-        let electing = status([2, 3, 5]);
-        assert_eq!((electing.leader, electing.voters.len()), (None, 3));
-    }
-
-    #[test]
-    fn a_repaired_former_leader_is_not_the_leader() {
-        let status = |first| group_status(RaftGroupId(1), &[first, answer(2, "follower", &[1, 2, 3])]);
-        assert_eq!(status(answer(1, "leader", &[1, 2, 3])).leader, Some(NodeId(1)));
-        let repaired = status(answer(1, ROLE_REJOINING, &[]));
-        assert_eq!((repaired.leader, repaired.voters.len()), (None, 3));
-    }
 }

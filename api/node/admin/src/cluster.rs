@@ -123,6 +123,7 @@ fn wire_group(status: &GroupStatus) -> BrokerGroup {
         term: status.term,
         committed: status.committed,
         replicas: status.replicas.iter().map(replica).collect(),
+        moved: status.moved.iter().map(replica).collect(),
         voters: status.voters.iter().map(|id| id.0).collect(),
         placement: status.placed.iter().flatten().map(|id| id.0).collect(),
         ..BrokerGroup::default()

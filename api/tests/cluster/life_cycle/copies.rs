@@ -162,6 +162,32 @@ fn a_replica_that_has_moved_away_is_not_recovered() {
 }
 
 #[test]
+fn the_files_of_a_moved_replica_count_before_a_recovery_and_a_give_up() {
+    let mut machines = three();
+    machines.cli(3, &["cluster", "add-groups", "--nodes", "n2"]).code(0);
+    machines.save(2, "image");
+    for (from, to) in [("n2", "n1"), ("n1", "n2")] {
+        machines.cli(3, &["cluster", "move-replica", "g2", "--from", from, "--to", to, "--yes"]).code(0);
+    }
+    machines.until_logged(1, "replica moved to another node");
+    machines.kill(2);
+    machines.load(2, "image", Image::Files);
+    let recover = ["cluster", "recover", "--data", &machines.data(2), "--group", "g2", "--yes"];
+    let refused = machines.cli(3, &recover).code(1);
+    assert!(
+        refused.err.contains("node 1 has entries of g2 that this node lacks, in a replica that has moved"),
+        "{refused:?}"
+    );
+    let losses = machines.cli(3, &["cluster", "give-up", "g2", "--dry-run"]).code(0);
+    assert!(losses.out.contains("node 1 (n1) still has a replica of g2"), "{losses:?}");
+
+    machines.kill(1);
+    ledgermq(&["cluster", "repair", "1", "--data", &machines.data(1), "--group", "g2", "--yes"]).code(0);
+    machines.start_all(&[1]);
+    machines.cli(3, &recover).code(0);
+}
+
+#[test]
 fn an_outdated_copy_of_the_only_replica_waits_for_an_operator() {
     let mut machines = three();
     machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);

@@ -236,7 +236,8 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             ),
         );
     }
-    let (placed, moved): (Vec<_>, Vec<_>) = group.replicas.iter().cloned().partition(|it| is_placed(it.node));
+    let on_disks = group.replicas.iter().chain(&group.moved);
+    let (placed, moved): (Vec<_>, Vec<_>) = on_disks.cloned().partition(|it| is_placed(it.node));
     if let Some(better) = better_replica(own, &placed) {
         return refused(
             format!("node {better} has entries of {} that this node lacks", own.name),
