@@ -187,7 +187,7 @@ pub async fn remove(node: &str, args: WaitArgs, confirm: ConfirmArgs) -> Result<
         };
         format!(
             "node {shown} was removed from the cluster; its data can be deleted{kept}{}",
-            votes_text(&groups)
+            votes_text(&before, &groups)
         )
     });
     Ok(())
@@ -284,7 +284,7 @@ pub async fn replace(old: &str, new: &str, args: WaitArgs, confirm: ConfirmArgs)
     remove_until(&broker, &old.id.to_string(), until).await?;
     let groups = voters_after(&before, &view(&broker).await.unwrap_or_default());
     args.common.output.print(&json!({ "removed": old.id, "replaced_by": new.id, "groups": groups }), || {
-        format!("node {} ({}) has replaced node {}{}", new.id, new.name, old.id, votes_text(&groups))
+        format!("node {} ({}) has replaced node {}{}", new.id, new.name, old.id, votes_text(&before, &groups))
     });
     Ok(())
 }

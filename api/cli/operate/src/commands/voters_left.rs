@@ -21,12 +21,12 @@ pub(super) fn voters_after(before: &ClusterView, after: &ClusterView) -> Vec<Gro
         let added = group.voters.iter().copied().filter(is_new).collect();
         GroupVoters { group: group.name.clone(), voters: group.voters.clone(), added }
     };
-    // A node that has just been removed may not know the voters.
     after.groups.iter().filter(|group| !group.voters.is_empty()).map(of).collect()
 }
 
-/// A line for each node that got votes, and one for the Raft groups that tolerate no failure.
-pub(super) fn votes_text(groups: &[GroupVoters]) -> String {
+/// A line for each node that got votes, and one for the Raft groups that tolerate no failure. A node that has just been removed may
+/// not know the voters: a last line names those Raft groups.
+pub(super) fn votes_text(before: &ClusterView, groups: &[GroupVoters]) -> String {
     let names = |fits: &dyn Fn(&GroupVoters) -> bool| {
         let names = groups.iter().filter(|group| fits(group)).map(|group| group.group.as_str());
         names.collect::<Vec<_>>().join(", ")
@@ -42,6 +42,14 @@ pub(super) fn votes_text(groups: &[GroupVoters]) -> String {
         text.push_str(&format!(
             "\nonly two voters are left in {weak}: both must run. Add a node, or give another one a vote with `ledgermq \
              cluster add-voter NODE --group GROUP`"
+        ));
+    }
+    let all = before.groups.iter().map(|group| group.name.as_str());
+    let unknown: Vec<&str> = all.filter(|name| groups.iter().all(|known| known.group != *name)).collect();
+    if !unknown.is_empty() {
+        text.push_str(&format!(
+            "\nthe remaining voters of {} are unknown: check them with `ledgermq cluster status` at another node",
+            unknown.join(", ")
         ));
     }
     text
@@ -68,11 +76,13 @@ mod tests {
         let before = view(&[("meta", &[1, 2, 3]), ("g1", &[1, 2, 3]), ("g2", &[1, 2, 3])]);
         let after = view(&[("meta", &[1, 2, 4]), ("g1", &[1, 2, 4]), ("g2", &[1, 2])]);
         let groups = voters_after(&before, &after);
-        let text = votes_text(&groups);
+        let text = votes_text(&before, &groups);
         let expected = "\nnode 4 is now a voter in meta, g1\nonly two voters are left in g2: both must run.";
         assert!(text.starts_with(expected), "{text}");
         let value = json!({ "group": "g1", "voters": [1, 2, 4], "added": [4] });
         assert_eq!(serde_json::to_value(&groups[1]).expect("JSON"), value);
-        assert_eq!(votes_text(&voters_after(&before, &ClusterView::default())), "");
+        assert!(!text.contains("unknown"), "{text}");
+        let text = votes_text(&before, &voters_after(&before, &view(&[("meta", &[1, 2, 3]), ("g1", &[])])));
+        assert!(text.starts_with("\nthe remaining voters of g1, g2 are unknown"), "{text}");
     }
 }
