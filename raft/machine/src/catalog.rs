@@ -8,6 +8,7 @@ use crate::access::Users;
 use crate::by_name::ByName;
 use crate::features::FeatureLevel;
 use crate::handover::FormerStarts;
+pub use crate::mapping::{AskedReplica, GivenUp, Growth, Mapping, SpreadStep, Spreading};
 use crate::mirrors::Mirrors;
 use crate::names::{ClusterId, ConsumerGroupId, NodeId, QueueKey, RaftGroupId, TopicId};
 use crate::request::Rejection;
@@ -67,106 +68,11 @@ pub struct Topic {
     pub mapping: Mapping,
 }
 
-/// The earlier changes of a topic that a send must respect. Most are spreads: they assign its message groups to more queues.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mapping {
-    /// The last spread that ended, 0 for none. A message with a message group names the generation that chose its
-    /// queue, and a broker group rejects a message of another one.
-    pub generation: u32,
-    /// Message groups use this many of the topic's first queues. 0: see [`Topic::spread`].
-    pub width: u32,
-    /// The spread in progress.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub spreading: Option<Spreading>,
-    /// Finished spreads, the oldest first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub steps: Vec<SpreadStep>,
-    /// The last spread, if it was cancelled.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub given_up: Option<GivenUp>,
-    /// The broker groups of lite topics, if the successor of a retired one broke their ascending order: see
-    /// [`Topic::lite_groups`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lite: Vec<RaftGroupId>,
-    /// The last times at which the topic got more queues, the oldest first. A repeated send must find its earlier queue.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub growths: Vec<Growth>,
-    /// Messages that entered their queues up to this log time have expired under an earlier time to live. Consumer groups may have
-    /// skipped them, so their business keys do not count. 0: none.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub expired_ms: u64,
-    /// A business key chooses its broker group among this many of the topic's first queues: the number before the topic first got more
-    /// while it had a dedup property. Only that broker group knows the key, so the choice must not change. A copy has the number of its
-    /// original. 0: all queues.
-    #[serde(default, skip_serializing_if = "is_no_queue")]
-    pub keyed: u32,
-}
-
-/// A topic got more queues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Growth {
-    /// Number of queues before it.
-    pub from: u32,
-    /// Its log time, in milliseconds since 1970.
-    pub at_ms: u64,
-}
-
-/// A spread in progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Spreading {
-    /// Its generation.
-    pub generation: u32,
-    /// Number of queues for message groups before it.
-    pub from: u32,
-    /// Number of queues for message groups after it.
-    pub to: u32,
-    /// Log time at which it started, in milliseconds since 1970.
-    pub begun_ms: u64,
-    /// It is cancelled if it has not finished by this time.
-    pub until_ms: u64,
-}
-
-/// A finished spread.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SpreadStep {
-    /// Its generation.
-    pub generation: u32,
-    /// Number of queues for message groups before it.
-    pub from: u32,
-    /// Number of queues for message groups after it.
-    pub to: u32,
-    /// Log time at which it finished, in milliseconds since 1970.
-    pub finished_ms: u64,
-}
-
-/// A cancelled spread. It changed nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GivenUp {
-    /// Its generation.
-    pub generation: u32,
-    /// Log time at which it was cancelled, in milliseconds since 1970.
-    pub at_ms: u64,
-    /// The reason, as text for people.
-    pub why: String,
-}
-
-impl Mapping {
-    /// Whether the mapping is that of a new topic.
-    pub fn is_initial(&self) -> bool {
-        *self == Mapping::default()
-    }
-
-    /// The finished spread of this generation. `None` if it was cancelled or is in progress.
-    pub fn step(&self, generation: u32) -> Option<&SpreadStep> {
-        self.steps.iter().find(|step| step.generation == generation)
-    }
-}
-
 pub(crate) fn is_no_queue(count: &u32) -> bool {
     *count == 0
 }
 
-fn is_zero(number: &u64) -> bool {
+pub(crate) fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 

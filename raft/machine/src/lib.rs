@@ -26,6 +26,7 @@ mod key_times;
 mod leftovers;
 pub mod limits;
 mod lite;
+mod mapping;
 mod messages;
 mod meta;
 pub mod mirrors;

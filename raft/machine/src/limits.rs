@@ -87,6 +87,8 @@ pub const GROWTHS_MAX: usize = 16;
 pub const GROWTH_KEPT_MS: u64 = DEDUP_WINDOW_MS + 60_000;
 /// How long a message id is kept for deduplication, in log time.
 pub const DEDUP_WINDOW_MS: u64 = 10 * 60 * 1000;
+/// Replicas are expected to have the messages of a copy this long after its promotion, and clocks to differ by less, in milliseconds.
+pub const PROMOTION_SETTLES_MS: u64 = 60_000;
 /// Finished spreads of a topic: how often its message groups can move to more queues.
 pub const SPREAD_STEPS_MAX: usize = 32;
 /// Started spreads of a topic, cancelled ones included. Each leaves a row in the topic's broker groups.

@@ -90,6 +90,7 @@ impl<T: TableStore> MetaMachine<T> {
             let mut topic = before.clone();
             topic.created_ms = step.moved(topic.created_ms);
             topic.mapping.expired_ms = step.moved(topic.mapping.expired_ms);
+            topic.mapping.promoted_ms = step.moved(topic.mapping.promoted_ms);
             if let Some(spreading) = &mut topic.mapping.spreading {
                 spreading.begun_ms = step.moved(spreading.begun_ms);
                 spreading.until_ms = step.moved(spreading.until_ms);

@@ -8,12 +8,12 @@
 //! window remembers message ids.
 
 use std::borrow::{Borrow, Cow};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use machine::catalog::{Catalog, Topic};
+use machine::catalog::{AskedReplica, Catalog, Topic};
 use machine::command;
 use machine::features::FeatureLevel;
 use machine::hash::is_named_order;
@@ -294,7 +294,7 @@ impl<'a> Messages<'a> {
         find(&self.router.catalog.latest())
     }
 
-    /// Answers messages that an earlier mapping has already stored.
+    /// Answers messages that an earlier mapping has already stored, here or at the source of a promoted copy.
     async fn answer_known(
         &self,
         topic: &Topic,
@@ -302,30 +302,38 @@ impl<'a> Messages<'a> {
         results: &mut [Option<Answered>],
         deadline: Instant,
     ) {
-        let since_ms = clock::now_ms().saturating_sub(EARLIER_MAPPINGS_MS);
-        let recent = topic.mapping.steps.iter().filter(|step| step.finished_ms > since_ms);
-        let mut by_group: BTreeMap<RaftGroupId, Vec<usize>> = BTreeMap::new();
-        for step in recent {
-            for (at, message) in messages.iter().enumerate() {
-                let earlier = topic.queues[(message.order_hash % u64::from(step.from)) as usize];
-                let asks = results[at].is_none() && is_ordered(message) && message.dedup != 0;
-                let places = by_group.entry(earlier).or_default();
-                if asks && earlier != message.group && !places.contains(&at) {
-                    places.push(at);
-                }
+        let now_ms = clock::now_ms();
+        let recent =
+            topic.mapping.steps.iter().filter(|step| step.finished_ms + EARLIER_MAPPINGS_MS > now_ms);
+        let promoted = topic.mapping.after_promotion(now_ms);
+        let is_spread = recent.clone().next().is_some();
+        if !is_spread && promoted.is_none() {
+            return;
+        }
+        let is_settled = !is_spread && promoted == Some(AskedReplica::Any);
+        let source = if is_settled { Source::Replica } else { Source::Leader };
+        let of_copy = promoted.map(|_| topic.groups()).unwrap_or_default();
+        let mut by_group: BTreeMap<RaftGroupId, BTreeSet<usize>> = BTreeMap::new();
+        for (at, message) in messages.iter().enumerate() {
+            if results[at].is_some() || !is_ordered(message) || message.dedup == 0 {
+                continue;
+            }
+            let spread =
+                recent.clone().map(|step| topic.queues[(message.order_hash % u64::from(step.from)) as usize]);
+            for earlier in spread.chain(of_copy.iter().copied()).filter(|earlier| *earlier != message.group) {
+                by_group.entry(earlier).or_default().insert(at);
             }
         }
-        by_group.retain(|_, places| !places.is_empty());
         let sent: &[Publish] = messages;
         let asked = by_group.into_iter().map(|(group, places)| async move {
             let question = Query::Known {
                 topic: topic.id,
-                generation: topic.mapping.generation,
+                generation: if is_settled { 0 } else { topic.mapping.generation },
                 queues: 0,
                 ids: places.iter().flat_map(|at| sent[*at].lookup_keys()).collect(),
                 held: places.iter().filter_map(|at| sent[*at].held_key()).collect(),
             };
-            let known = self.find_known(group, Source::Leader, question, deadline).await;
+            let known = self.find_known(group, source, question, deadline).await;
             (group, places, known)
         });
         for (group, places, known) in futures::future::join_all(asked).await {

@@ -1,6 +1,6 @@
 //! The source adds queues and spreads a topic while a promotion waits.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::{Local, until};
 
 #[test]
@@ -44,4 +44,30 @@ fn a_waiting_promotion_gets_added_queues_and_a_spread() {
         send(side, "next");
     }
     assert_eq!(ends(&target), ends(&source), "the message groups continue in their queues");
+}
+
+#[test]
+fn a_copy_knows_the_sends_from_before_a_growth_and_a_spread_that_it_has_not_seen() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 2);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>()).code(0);
+    let row = |number: u32| {
+        let group = (number < 16).then(|| format!("group-{number}"));
+        json!({ "body": "a", "message_id": format!("id-{number}"), "message_group": group }).to_string()
+            + "\n"
+    };
+    let rows = tempfile::Builder::new().suffix(".jsonl").tempfile().expect("a file");
+    std::fs::write(rows.path(), (0..32).map(row).collect::<String>()).expect("the rows");
+    let send =
+        |local: &Local| run(local, &format!("topic import orders --from-file {}", rows.path().display()));
+    run(&source, "topic create orders --queues 3");
+    send(&source);
+    run(&source, "topic update orders --queues 5");
+    run(&source, "topic spread orders --yes");
+    run(&target, &format!("mirror create dr --from {} --topics orders", source.endpoint));
+    until("the copy", || target.client(&["topic", "describe", "orders"]).code == 0);
+    run(&target, "mirror promote dr --yes");
+    run(&target, "mirror delete dr --yes");
+    send(&target);
+    assert_eq!(run(&target, "topic export orders").out.lines().count(), 32);
 }

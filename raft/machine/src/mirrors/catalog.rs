@@ -409,6 +409,7 @@ impl<T: TableStore> MetaMachine<T> {
                 if let Some(source) = mirror.followed.topics.remove(topic) {
                     self.follow_finally(topic, &source);
                 }
+                self.note_promotion(topic, copy.topic);
             }
         }
         for item in left_behind {
@@ -423,6 +424,17 @@ impl<T: TableStore> MetaMachine<T> {
         }
         self.put_mirror(mirror);
         Ok(Outcome::Done)
+    }
+
+    /// The topic keeps the time itself, because its mirror can be deleted at once.
+    fn note_promotion(&mut self, name: &str, id: TopicId) {
+        let found = self.catalog.topics.get(name).filter(|topic| topic.id == id && topic.groups().len() > 1);
+        if let Some(mut topic) = found.cloned()
+            && self.catalog.feature_level >= FeatureLevel::PROMOTION_TIMES
+        {
+            topic.mapping.promoted_ms = self.progress.log_time_ms();
+            self.put_topic(topic);
+        }
     }
 
     /// Pauses all mirrors.

@@ -1,4 +1,4 @@
-//! Leads a repeated send to its first queue after the topic got more queues.
+//! Leads a repeated send to its first queue after the topic got more queues, or was promoted.
 //!
 //! A message without a message group gets its queue by a hash. With more queues that can be in another broker group, which does
 //! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the send
@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machine::catalog::{Growth, Topic};
+use machine::catalog::{AskedReplica, Growth, Topic};
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::RaftGroupId;
 use machine::request::{Publish, RequestError};
@@ -24,8 +24,16 @@ use super::new::NewMessage;
 use super::publish::{business_key_of_new, queue_by_hash};
 use crate::limits::CLOCKS_APART_MS;
 
-/// Broker groups, each with the indexes of the messages that it may have from an earlier send. True: their ids look new.
-pub(crate) type Candidates = BTreeMap<(RaftGroupId, bool), BTreeSet<usize>>;
+/// Broker groups, each with the indexes of the messages that it may have from an earlier send.
+pub(crate) type Candidates = BTreeMap<(RaftGroupId, Lookup), BTreeSet<usize>>;
+
+/// How a broker group is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lookup {
+    AtReplica,
+    AtLeader,
+    BehindFence,
+}
 
 /// The time until which repeats ask about sends from before a growth.
 fn asked_until_ms(growth: &Growth) -> u64 {
@@ -37,28 +45,42 @@ pub(super) fn may_be_fenced(topic: &Topic, now_ms: u64) -> bool {
     topic.mapping.growths.last().is_some_and(|growth| now_ms <= asked_until_ms(growth) + CLOCKS_APART_MS)
 }
 
-/// Empty, unless the topic got queues in the last minutes.
+/// Empty, unless the topic got queues or was promoted in the last minutes.
 pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
     let mut found = Candidates::new();
-    for growth in &topic.mapping.growths {
-        let (known_ms, now_ms) = (growth.at_ms + CLOCKS_APART_MS, clock::now_ms());
-        if asked_until_ms(growth) < now_ms {
-            continue;
-        }
-        for (at, message) in messages.iter().enumerate() {
-            let NewMessage { record, send_id, .. } = message;
-            let key = business_key_of_new(message, &topic.settings);
-            let id = &record.message_id;
-            let looks_new = key.is_none() && born_ms(id) > Some(known_ms) && tells_when_it_came(id, now_ms);
-            let group = |queues| topic.queues[queue_by_hash(record, key, topic, queues) as usize];
-            if record.message_group.is_none()
+    if topic.mapping.growths.is_empty() && topic.mapping.promoted_ms == 0 {
+        return found;
+    }
+    let now_ms = clock::now_ms();
+    // The messages whose queue depends on a hash that a repeat has, too, each with its business key.
+    let hashed = || {
+        messages.iter().enumerate().filter_map(|(at, message)| {
+            let (record, key) = (&message.record, business_key_of_new(message, &topic.settings));
+            let is_hashed = record.message_group.is_none()
                 && record.lite_topic.is_none()
                 && super::publish::stored_timer_key(record).is_none()
-                && (key.is_some() || send_id.is_none())
-                && group(growth.from) != group(topic.queues.len() as u32)
-            {
-                found.entry((group(growth.from), looks_new)).or_default().insert(at);
+                && (key.is_some() || message.send_id.is_none());
+            is_hashed.then_some((at, record, key))
+        })
+    };
+    for growth in topic.mapping.growths.iter().filter(|growth| now_ms <= asked_until_ms(growth)) {
+        let known_ms = growth.at_ms + CLOCKS_APART_MS;
+        for (at, record, key) in hashed() {
+            let id = &record.message_id;
+            let looks_new = key.is_none() && born_ms(id) > Some(known_ms) && tells_when_it_came(id, now_ms);
+            let lookup = if looks_new { Lookup::AtReplica } else { Lookup::BehindFence };
+            let group = |queues| topic.queues[queue_by_hash(record, key, topic, queues) as usize];
+            if group(growth.from) != group(topic.queues.len() as u32) {
+                found.entry((group(growth.from), lookup)).or_default().insert(at);
             }
+        }
+    }
+    if let Some(asked) = topic.mapping.after_promotion(now_ms) {
+        // No send to the source can still arrive here, so this needs no fence.
+        let lookup = if asked == AskedReplica::Any { Lookup::AtReplica } else { Lookup::AtLeader };
+        let all: BTreeSet<usize> = hashed().map(|(at, ..)| at).collect();
+        for group in topic.groups().into_iter().filter(|_| !all.is_empty()) {
+            found.entry((group, lookup)).or_default().extend(&all);
         }
     }
     found
@@ -77,11 +99,14 @@ pub(crate) async fn lead_back(
 ) -> Result<(), RequestError> {
     let sent = &*messages;
     let until_ms = topic.mapping.growths.iter().map(asked_until_ms).max().unwrap_or(0);
-    let asked = candidates.into_iter().map(|((group, looks_new), indexes)| async move {
+    let asked = candidates.into_iter().map(|((group, lookup), indexes)| async move {
         let ids = indexes.iter().flat_map(|at| sent[*at].lookup_keys()).collect();
-        let known = match looks_new {
-            true => node.messages().known(group, topic.id, ids, deadline).await,
-            false => node.messages().known_behind_fence(group, topic, until_ms, ids, deadline).await,
+        let known = match lookup {
+            Lookup::AtReplica => node.messages().known(group, topic.id, ids, deadline).await,
+            Lookup::AtLeader => node.messages().known_at_leader(group, topic.id, ids, deadline).await,
+            Lookup::BehindFence => {
+                node.messages().known_behind_fence(group, topic, until_ms, ids, deadline).await
+            }
         };
         known.map(|known| (group, indexes, known))
     });
@@ -114,7 +139,21 @@ mod tests {
             (0..messages.len()).filter(|at| queue_by_hash(&messages[*at].record, None, &topic, 4) > 0);
         assert_eq!(
             candidates(&topic, &messages),
-            Candidates::from([((RaftGroupId(1), true), moved.collect())])
+            Candidates::from([((RaftGroupId(1), Lookup::AtReplica), moved.collect())])
         );
+    }
+
+    #[test]
+    fn a_promoted_copy_asks_its_leaders_then_its_replicas_and_then_nobody() {
+        let mut message = sent();
+        message.record.message_group = None;
+        let asked = |since_ms: u64| {
+            let mut topic = Topic { queues: [1, 2].map(RaftGroupId).into(), ..topic() };
+            topic.mapping.promoted_ms = clock::now_ms() - since_ms;
+            candidates(&topic, std::slice::from_ref(&message)).into_keys().collect::<Vec<_>>()
+        };
+        assert_eq!(asked(0), [1, 2].map(|group| (RaftGroupId(group), Lookup::AtLeader)));
+        assert_eq!(asked(DEDUP_WINDOW_MS / 2), [1, 2].map(|group| (RaftGroupId(group), Lookup::AtReplica)));
+        assert_eq!(asked(2 * DEDUP_WINDOW_MS), []);
     }
 }
