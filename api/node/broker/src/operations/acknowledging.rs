@@ -1,7 +1,7 @@
 //! A send that also acknowledges leases, in one command. So the leases and the messages must be in one broker group.
 
 use machine::catalog::{Catalog, Topic, TopicType};
-use machine::hash::is_named_order;
+use machine::hash::{QUEUE_ORDER, is_named_order};
 use machine::names::RaftGroupId;
 use machine::request::{Publish, Published, Receipt, Rejection, RequestError};
 use tokio::time::Instant;
@@ -111,9 +111,34 @@ fn has_fixed_queue(Publish { order_hash, options, .. }: &Publish) -> bool {
 fn move_to(group: RaftGroupId, topic: &Topic, messages: &mut [Publish]) {
     let queues: Vec<_> = topic.queues_of(group).collect();
     for message in messages.iter_mut().filter(|message| message.group != group) {
-        // A repeated send gets the same queue.
-        message.queue = queues[(message.dedup % queues.len() as u128) as usize];
+        // The messages of a chosen queue stay together, and so in order. A repeated send gets the same queue.
+        let is_chosen = message.order_hash == QUEUE_ORDER;
+        let choice = if is_chosen { message.queue.number.into() } else { message.dedup };
+        message.queue = queues[(choice % queues.len() as u128) as usize];
         message.group = group;
         message.options.backlog_max = topic.backlog_max_in(group);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::features::FeatureLevel;
+    use store::record::MessageRecord;
+
+    use super::*;
+    use crate::message::publish::tests::topic;
+    use crate::message::publish::{Accepting, publish};
+
+    #[test]
+    fn the_results_for_a_chosen_queue_move_to_one_queue() {
+        let topic = Topic { queues: [1, 2, 1, 2, 1].map(RaftGroupId).into(), ..topic() };
+        let result = |send_id| {
+            let record = MessageRecord { in_queue_order: true, ..MessageRecord::default() };
+            let message = NewMessage { queue: Some(1), send_id: Some(send_id), ..record.into() };
+            publish(message, &topic, Accepting { level: FeatureLevel::NEWEST, ..Accepting::default() })
+        };
+        let mut results: Vec<Publish> = (1..=16).map(result).collect();
+        move_to(RaftGroupId(1), &topic, &mut results);
+        assert!(results.iter().all(|it| (it.group, it.queue) == (RaftGroupId(1), results[0].queue)));
     }
 }
