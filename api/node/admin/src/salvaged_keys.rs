@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Fault;
-use broker::limits::TIMER_KEY_BYTES_MAX;
+use broker::check::name::is_timer_key;
 use broker::message::new::NewMessage;
 use broker::message::publish::{timer_hash, timer_key_of};
 use machine::catalog::Topic;
@@ -52,7 +52,7 @@ impl<'a> Keys<'a> {
         let Some(key) = timer_key_of(message, &self.topic.name).map(str::to_owned) else { return Ok(true) };
         let waits = message.record.due_ms.is_some_and(|due_ms| due_ms > clock::now_ms());
         let has_timer_keys = self.node.catalog().feature_level >= FeatureLevel::WORK_QUEUES;
-        if waits && has_timer_keys && (1..=TIMER_KEY_BYTES_MAX).contains(&key.len()) {
+        if waits && has_timer_keys && is_timer_key(&key) {
             return self.admit_timer(salvaged, &message.record, key).await;
         }
         message.has_spent_timer_key = true;

@@ -298,6 +298,15 @@ async fn a_time_that_has_passed_still_replaces_a_timer_and_fits_a_topic_for_dela
     client.sends("mixed", "new", &[key, passed]).await.ok();
     assert_eq!(operator.consume("mixed", "g", 1).await, ["new"]);
     assert!(operator.timer_keys("mixed").await.is_empty());
+    // No timer can have this key, so the message needs no due time.
+    client.sends("mixed", "long", &[(key.0, &"k".repeat(257)), passed]).await.ok();
+    assert_eq!(operator.consume("mixed", "g", 1).await, ["long"]);
+    client.sends("mixed", "copied", &[key, passed, ("INNER_MULTI_DISPATCH", "%LMQ%a")]).await.ok();
+    assert_eq!(operator.consume("%LMQ%a", "g", 1).await, ["copied"]);
+    client.sends("mixed", "ordered", &[key, passed, ("__SHARDINGKEY", "a")]).await.ok();
+    let (_, messages) = operator.client.receive(receive("mixed", "g", 10_000)).await;
+    let mut systems = messages.iter().filter_map(|message| message.system_properties.as_ref());
+    assert!(systems.any(|system| system.message_group() == "a"), "{messages:?}");
 
     for (topic, kind) in [("delays", TopicType::Delay), ("plain", TopicType::Normal)] {
         server.topic(topic, kind, 1).await;

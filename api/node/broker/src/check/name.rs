@@ -3,7 +3,7 @@
 use machine::rules::names;
 
 use crate::Fault;
-use crate::limits::MIRROR_NAME_BYTES_MAX;
+use crate::limits::{MIRROR_NAME_BYTES_MAX, TIMER_KEY_BYTES_MAX};
 
 /// Whether a topic may have this name.
 ///
@@ -19,6 +19,11 @@ pub fn topic(name: &str) -> Result<(), Fault> {
 /// [`Fault::BadRequest`] with the reason.
 pub fn user(name: &str) -> Result<(), Fault> {
     names::user_problem(name).map_or(Ok(()), |why| Err(Fault::BadRequest(why)))
+}
+
+/// Whether a timer may have this key.
+pub fn is_timer_key(key: &str) -> bool {
+    (1..=TIMER_KEY_BYTES_MAX).contains(&key.len())
 }
 
 /// Whether a mirror may have this name.

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::Producer;
 use super::send::check_all;
 use crate::check::Rules;
+use crate::check::name::is_timer_key;
 use crate::limits::TIMER_KEY_BYTES_MAX;
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish, timer_hash, timer_key_of};
@@ -22,7 +23,7 @@ impl Producer<'_> {
     /// Checks the timer keys of a send. A cancelled message would leave its copies for light queues.
     pub(super) fn check_timer_keys(&self, messages: &[NewMessage], has_copies: bool) -> Result<(), Fault> {
         for key in messages.iter().filter_map(|message| timer_key_of(message, &self.topic)) {
-            if key.is_empty() || key.len() > TIMER_KEY_BYTES_MAX || has_copies {
+            if !is_timer_key(key) || has_copies {
                 return Err(Fault::IllegalProperty(errors::timer_key_invalid(TIMER_KEY_BYTES_MAX)));
             }
             let level = self.client.broker.node.catalog().feature_level;

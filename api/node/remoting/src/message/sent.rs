@@ -4,13 +4,14 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use broker::check::Rules;
+use broker::check::name::is_timer_key;
 use broker::message::new::NewMessage;
 use broker::names::{DEAD_LETTERS, RETRIES};
 use bytes::Bytes;
 use machine::catalog::TopicType;
 use machine::settings::RETRY_LEVELS_MS;
 use store::record::{BodyEncoding, MessageRecord};
-use wire::properties::{SHARDING_KEY, TIMER_KEY, is_reserved};
+use wire::properties::{LIGHT_QUEUES, SHARDING_KEY, TIMER_KEY, is_reserved};
 
 use super::{bits, names};
 use crate::commands::Refusal;
@@ -91,9 +92,8 @@ pub fn convert<'p>(
         }
     }
     // As in RocketMQ, a time that has passed is no delay. But the type `delay` and a timer key work only with a due time.
-    let has_timer_key = || record.properties.iter().any(|(name, _)| name == TIMER_KEY);
-    let needs_time =
-        topic_type == Some(TopicType::Delay) || topic_type == Some(TopicType::Mixed) && has_timer_key();
+    let needs_time = topic_type == Some(TopicType::Delay)
+        || topic_type == Some(TopicType::Mixed) && can_replace_timer(&record);
     let due_ms = delays.settle(now_ms, needs_time, &mut reserved)?;
     record.keys = keys.split(' ').filter(|key| !key.is_empty()).map(str::to_owned).collect();
     if keys.starts_with(' ') || keys.ends_with(' ') || keys.contains("  ") {
@@ -129,6 +129,15 @@ pub fn convert<'p>(
     reserved.extend(fields(flag, sys_flag, reconsume_times));
     let check_after = check_after.filter(|_| is_half).map(|seconds| Duration::from_secs(seconds.into()));
     Ok(NewMessage { record, reserved, check_after, rules: Rules::Broker, ..NewMessage::default() })
+}
+
+/// Whether a message has a timer key, and nothing that a delayed message with that key would lose or be refused for.
+fn can_replace_timer(record: &MessageRecord) -> bool {
+    let value =
+        |wanted: &str| record.properties.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value);
+    value(TIMER_KEY).is_some_and(|key| is_timer_key(key))
+        && value(LIGHT_QUEUES).is_none_or(String::is_empty)
+        && record.message_group.as_ref().is_none_or(String::is_empty)
 }
 
 /// Adds a property, or replaces the one of the same name.
