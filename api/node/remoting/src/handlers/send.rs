@@ -26,6 +26,10 @@ use crate::message::sent::{self, Sent};
 use crate::message::{REGION, bits, compression, names, number, properties};
 use crate::server::client::Client;
 
+/// The version of the Java client 5.0.0. An older orderly consumer does not count its last attempt in the copy that it sends, so the
+/// count never exceeds the maximum. The brokers of those versions expect that.
+const COUNTS_LAST_ATTEMPT_SINCE: i32 = 413;
+
 /// Stores the messages of a request.
 ///
 /// # Errors
@@ -47,7 +51,7 @@ pub async fn send(
             return Err(permit(topic(&asked).unwrap_or_default()).map_or_else(Refusal::from, |_| invalid));
         }
     };
-    move_to_dead_letters(&mut header);
+    move_to_dead_letters(&mut header, asked.language == "JAVA" && asked.version < COUNTS_LAST_ATTEMPT_SINCE);
     let producer = permit(&header.topic)?;
 
     if own_topics::is_own(&header.topic) {
@@ -133,9 +137,9 @@ pub async fn with_zlib(handler: &Handler, caller: &Caller, header: &mut SendHead
 }
 
 /// A consumer sends a message that it cannot process to the topic for retries. After the last attempt it is a dead letter.
-fn move_to_dead_letters(header: &mut SendHeader) {
+fn move_to_dead_letters(header: &mut SendHeader, omits_last_attempt: bool) {
     if let Some(group) = header.topic.strip_prefix(RETRIES)
-        && header.reconsume_times > header.max_reconsume_times
+        && header.reconsume_times.saturating_add(omits_last_attempt.into()) > header.max_reconsume_times
     {
         header.topic = format!("{DEAD_LETTERS}{group}");
     }
@@ -260,7 +264,7 @@ mod tests {
 
     #[test]
     fn the_last_copy_of_a_consumer_is_a_dead_letter() {
-        let moved = |topic: &str, reconsume_times| {
+        let moved = |topic: &str, reconsume_times, is_old| {
             let mut header = SendHeader {
                 topic: topic.to_owned(),
                 producer_group: "p".to_owned(),
@@ -273,12 +277,14 @@ mod tests {
                 reconsume_times,
                 max_reconsume_times: 2,
             };
-            move_to_dead_letters(&mut header);
+            move_to_dead_letters(&mut header, is_old);
             header.topic
         };
-        assert_eq!(moved("%RETRY%g", 2), "%RETRY%g");
-        assert_eq!(moved("%RETRY%g", 3), "%DLQ%g");
-        assert_eq!(moved("orders", 3), "orders");
+        for (is_old, last) in [(false, 3), (true, 2)] {
+            assert_eq!(moved("%RETRY%g", last - 1, is_old), "%RETRY%g");
+            assert_eq!(moved("%RETRY%g", last, is_old), "%DLQ%g");
+            assert_eq!(moved("orders", last, is_old), "orders");
+        }
     }
 
     #[test]

@@ -56,6 +56,7 @@ final class OlderConsumers {
         Map<String, Scenario> scenarios = new LinkedHashMap<>();
         scenarios.put("shares", this::shares);
         scenarios.put("a paused queue", this::pausedQueue);
+        scenarios.put("the last attempt in order", this::lastAttemptInOrder);
         scenarios.put("broadcast", this::broadcast);
         scenarios.put("pull", this::pull);
         scenarios.put("SQL filters", this::sql);
@@ -198,6 +199,28 @@ final class OlderConsumers {
         require(arrived.equals(List.of("pause-0", "pause-0", "pause-1", "pause-2")), "they arrived as " + arrived);
         require(times.get(1) - times.get(0) >= 950, "no pause: " + times);
         consumer.shutdown();
+    }
+
+    /** A consumer that keeps the order gives a message up after its last attempt. The versions count that attempt differently. */
+    private void lastAttemptInOrder() throws Exception {
+        String topic = "older-last-attempt";
+        producer.send(message(topic, "a", "fails"));
+        List<String> arrived = new CopyOnWriteArrayList<>();
+        DefaultMQPushConsumer consumer = clients.pushConsumer(topic);
+        consumer.setMaxReconsumeTimes(1);
+        consumer.subscribe(topic, "*");
+        consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
+            take(arrived, messages);
+            return ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT;
+        });
+        consumer.start();
+        await("both attempts", () -> arrived.size() >= 2);
+        List<MessageExt> dead = new CopyOnWriteArrayList<>();
+        DefaultMQPushConsumer inspector = clients.consumer("older-last-inspectors", "%DLQ%" + topic, "*", dead::add);
+        await("a dead letter", () -> !dead.isEmpty());
+        require(arrived.size() == 2, "it arrived as " + arrived);
+        consumer.shutdown();
+        inspector.shutdown();
     }
 
     /** Each consumer gets all messages, and continues after a restart. */
