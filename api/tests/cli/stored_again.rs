@@ -64,6 +64,14 @@ fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported()
     assert_eq!(node.json("ledgermq topic import twice --from-file both")["repeats"], 3);
     assert_eq!(node.stored("twice"), 3);
 
+    // A producer can use an id again for another message.
+    for body in ["created", "paid"] {
+        node.write(body, [json!({ "body": body, "message_id": "7", "order": "7" })]);
+        node.run(&format!("ledgermq topic import reused --from-file {body}"));
+    }
+    node.run("ledgermq topic export reused --out same; ledgermq topic create again --dedup-property order");
+    assert_eq!(node.json("ledgermq topic import again --from-file same")["imported"], 2);
+
     // Rows that a user has written are repeats of each other.
     node.write("written", ["a", "b"].map(|body| json!({ "body": body, "order": "8" })));
     assert_eq!(node.json("ledgermq topic import order --from-file written")["repeats"], 1);

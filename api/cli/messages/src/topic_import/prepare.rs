@@ -1,5 +1,7 @@
 //! Prepares the rows of an import for its topic. Each run of an import makes the same messages from them.
 
+use machine::hash::hash64;
+
 use super::Import;
 use crate::input::Row;
 use crate::record::{Origin, Record};
@@ -27,8 +29,8 @@ impl Import<'_> {
         self.prepare(&mut row.record)
     }
 
-    /// Whether this is an exported row, and only rows with other ids had its value of the topic's dedup property. A row with the same id
-    /// and value is the same message, as in exports that overlap.
+    /// Whether this is an exported row, and only other messages had its value of the topic's dedup property. Exports that overlap have
+    /// the same message twice. An id does not show that, because a producer can use it again.
     fn shares_dedup_value(&mut self, record: &Record) -> bool {
         let settings = self.found.as_ref().and_then(|found| found.topic.settings.as_ref());
         let value = match settings.and_then(|settings| settings.dedup_property.as_deref()) {
@@ -37,7 +39,9 @@ impl Import<'_> {
             None => None,
         };
         let Some(value) = value.filter(|_| record.origin != Origin::Written) else { return false };
-        let is_new_row = self.dedup_rows.is_first(&format!("{}\0{value}", record.message_id));
+        let Record { message_id, born_unix_ms, tag, keys, message_group, properties, body, .. } = record;
+        let message = (message_id, born_unix_ms, tag, keys, message_group, properties, hash64(body));
+        let is_new_row = self.dedup_rows.is_first(&format!("{message:?}"));
         !self.dedup_values.is_first(value) && is_new_row
     }
 }
