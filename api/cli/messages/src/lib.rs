@@ -13,6 +13,7 @@ pub mod definitions;
 pub mod dlq;
 pub mod dlq_export;
 mod dlq_handle;
+mod export_order;
 mod export_state;
 mod failures;
 mod figures;

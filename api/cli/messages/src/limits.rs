@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The largest body that a broker accepts.
 pub const BODY_BYTES_MAX: u64 = 4 << 20;
+/// After this many columns, the notes about a file name no further ones that are sent as properties.
+pub const NOTED_PROPERTIES_MAX: usize = 16;
 /// Maximum messages in one receive or pull.
 pub const READ_BATCH_MAX: usize = 1_024;
 /// Messages in the first one. A broker gives more only within 4 MiB.
@@ -64,6 +66,8 @@ pub const MERGE_BYTES_MAX: usize = 128 << 20;
 pub const EXPORT_DELAYED_MAX: usize = 10_000_000;
 /// Maximum passes of an export over a compacted topic.
 pub const EXPORT_PASSES_MAX: usize = 100;
+/// An export compares the order within this many message groups. With more, it starts again, and can overlook a wrong order.
+pub const EXPORT_MESSAGE_GROUPS_MAX: usize = 1_000_000;
 /// An import knows at least this many of its latest ids, and at most twice as many.
 pub const IMPORT_IDS_MAX: usize = if cfg!(test) { 4 } else { 3_000_000 };
 /// Maximum size of the state file of an import.

@@ -23,6 +23,7 @@ use wire::moment::now_unix_ms;
 use wire::plural::{counted, counted_were};
 use wire::values::parse_duration;
 
+use super::export_order::ExportOrder;
 use super::export_state::{Exported, Waiting, timer_hash};
 use super::input::warn_of_table_name;
 use super::limits::{EXPORT_DELAYED_MAX, EXPORT_PASSES_MAX};
@@ -290,9 +291,12 @@ impl ExportArgs {
         let bar =
             progress(unread.iter().map(|range| range.end.saturating_sub(range.start)).sum(), "exporting");
         let is_shown = self.out.is_some() || !io::IsTerminal::is_terminal(&io::stdout());
+        let mut order = ExportOrder::default();
         let read = topic.read_queues(unread, |message| {
             let queue = message.system_properties.as_ref().map_or(0, |system| system.queue_id as u32);
-            let line = self.json_line(&Record::of_queued(message), now, queue, Some(place(message)));
+            let record = Record::of_queued(message);
+            order.add(queue, &record);
+            let line = self.json_line(&record, now, queue, Some(place(message)));
             // An older message can differ from a timer in nothing but its time, and is another message.
             let (offset, stored_unix_ms) = place(message);
             let is_new = found.queues.get(queue as usize).is_some_and(|offsets| offset >= offsets.end)
@@ -311,6 +315,7 @@ impl ExportArgs {
         });
         let missing = read.await;
         bar.finish_and_clear();
+        order.warning().iter().for_each(|warning| note(warning));
         exported.next.extend((0..).zip(now.queues.iter().map(|range| range.end)));
         missing
     }
