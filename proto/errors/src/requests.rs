@@ -47,7 +47,7 @@ declare! {
     delay_unordered() "a delivery time cannot be used with a message group: it would break the order"
     lite_alone() "a lite topic cannot be used with a message group, delivery time or transaction"
     lite_name(most) "a lite topic's name has 1 to {most} letters, digits, '_' or '-'"
-    topic_read_only(name) "topic {name} is read-only: `ledgermq topic update --read-only=false` lets it accept messages again"
+    topic_read_only(name) "topic {name} is read-only: `ledgermq topic update {name} --read-only=false` lets it accept messages again"
     topic_is_copy(name, mirror) "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
         `ledgermq mirror promote {mirror} --topic {name}` first"
     group_read_otherwise(group, protocol) "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or \

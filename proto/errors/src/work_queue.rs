@@ -4,7 +4,7 @@ declare! {
     keep_conflict(name) "topic {name} keeps unacknowledged messages, so it cannot be compacted, be of the type lite, or have a time to \
         live or a size limit. To limit its size, set a maximum backlog"
     keep_missing(name) "topic {name} exists, and does not keep unacknowledged messages: change that with `ledgermq topic update \
-        --keep unacknowledged`"
+        {name} --keep unacknowledged`"
     backlog_needs_keep(name) "topic {name} can have a maximum backlog only if it keeps unacknowledged messages: add --keep unacknowledged"
     backlog_full(most) "the topic has reached its maximum backlog ({most} messages in this broker group): send again when its consumers \
         have caught up, or raise the limit with `ledgermq topic update --max-backlog`"

@@ -303,6 +303,9 @@ impl Tally {
             "if the subscription was deleted, run `ledgermq group subscribe` or let a consumer receive from that queue, and repeat \
              the command. Or use `ledgermq dlq resend`, which gives them to every consumer group of the topic, or save them with \
              `ledgermq dlq export`"
+        } else if self.expired > 0 && self.topic_gone + self.compacted == 0 {
+            "use `ledgermq dlq resend`, which gives them to every consumer group of the topic. Or save them with `ledgermq dlq \
+             export`, then remove them with `ledgermq dlq discard`"
         } else if self.topic_gone + self.compacted + self.expired > 0 {
             "save them with `ledgermq dlq export`, then remove them with `ledgermq dlq discard`"
         } else {

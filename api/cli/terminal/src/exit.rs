@@ -155,13 +155,18 @@ impl Failure {
         Failure::Failed(sentence).advise(format!("check `{check}` before you repeat the command"))
     }
 
-    /// From a failed call about a topic.
+    /// From a failed call about a topic. The missing topic can be another one, such as a light queue of a send.
     pub fn topic_error(error: ClientError, topic: &str) -> Failure {
-        match is_missing(&error, Code::TopicNotFound) {
-            true => Failure::Failed(errors::topic_missing(topic).to_string())
-                .advise(format!("create it with `ledgermq topic create {topic}`")),
-            false => error.into(),
+        if !is_missing(&error, Code::TopicNotFound) {
+            return error.into();
         }
+        let named = match &error {
+            ClientError::Refused { message, .. } => missing_topic(message),
+            _ => None,
+        };
+        let topic = named.unwrap_or(topic);
+        Failure::Failed(errors::topic_missing(topic).to_string())
+            .advise(format!("create it with `ledgermq topic create {topic}`"))
     }
 
     /// From a failed call about a consumer group.
@@ -207,6 +212,11 @@ fn is_missing(error: &ClientError, code: Code) -> bool {
         ClientError::Status(status) => status.code() == tonic::Code::NotFound,
         _ => false,
     }
+}
+
+/// The name in the text of [`errors::topic_missing`].
+fn missing_topic(message: &str) -> Option<&str> {
+    message.split(' ').nth(1).filter(|name| message.starts_with(&errors::topic_missing(name).to_string()))
 }
 
 fn is_disk_failure(error: &std::io::Error) -> bool {
@@ -290,6 +300,16 @@ mod tests {
         let failure = Failure::Usage("This deletes it.".to_owned()).advise("Repeat the command with --yes.");
         assert_eq!(failure.to_string(), "This deletes it. Repeat the command with --yes.");
         assert_eq!(Failure::Disk("full".to_owned()).json(), json!({ "error": "full", "code": "disk" }));
+    }
+
+    #[test]
+    fn the_missing_topic_is_the_one_that_the_broker_names() {
+        let said = |message: &str| {
+            let refused = ClientError::Refused { code: Code::TopicNotFound, message: message.into() };
+            Failure::topic_error(refused, "orders").json()["next"].clone()
+        };
+        assert_eq!(said("topic %LMQ%a does not exist"), "create it with `ledgermq topic create %LMQ%a`");
+        assert_eq!(said("no such topic"), "create it with `ledgermq topic create orders`");
     }
 
     #[test]

@@ -264,7 +264,7 @@ fn a_topic_that_keeps_its_messages_has_no_setting_that_deletes_them() {
         "add --keep",
     );
     meta.act(create(TopicType::Normal, none()));
-    assert_refused(&mut meta, create(TopicType::Normal, keep()), "topic update --keep");
+    assert_refused(&mut meta, create(TopicType::Normal, keep()), "--keep unacknowledged`");
 
     meta.act(update(None, TopicSettings { max_backlog: Some(10), ..keep() }));
     meta.reopened();

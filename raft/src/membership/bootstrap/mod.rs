@@ -268,13 +268,15 @@ pub(crate) fn from_member(member: peer::Member) -> NodeInfo {
     }
 }
 
-/// The reason to reject a call from another cluster or with another protocol version.
+/// The reason to reject a call from another cluster or with another protocol version. Both nodes log it, so it names their roles.
 pub(crate) fn stranger(cluster: &str, called: &str, version: u32) -> Option<String> {
     if cluster != called {
-        return Some(format!("this node is of cluster {cluster:?}, not {called:?}"));
+        return Some(format!(
+            "the calling node has cluster.name {called:?}, and the called node {cluster:?}"
+        ));
     }
     let other = version != FORMAT_VERSION;
-    other.then(|| format!("this node speaks version {FORMAT_VERSION} of the peer protocol, not {version}"))
+    other.then(|| format!("the calling node speaks version {version} of the peer protocol, and the called node {FORMAT_VERSION}"))
 }
 
 /// The reason why two seeds found no cluster together: they need the same data, either none or that of one backup. The

@@ -148,10 +148,12 @@ impl<'a> Rows<'a> {
         let listed: Vec<&str> =
             names.filter(|name| is_whole || record.properties.contains_key(*name)).collect();
         if !listed.is_empty() && !columns.whole_row {
-            self.remarks.add("columns", || match is_whole {
-                true => format!("note: each row is sent as a JSON object with {}", listed.join(", ")),
-                false => format!("note: these columns are sent as properties: {}", listed.join(", ")),
-            });
+            match is_whole {
+                true => self.remarks.add("columns", || {
+                    format!("note: each row is sent as a JSON object with {}", listed.join(", "))
+                }),
+                false => self.remarks.add_properties(listed),
+            }
         }
         if let Some(why) = deletion::unmet(&record, cells, is_whole) {
             let line = self.lines.number;

@@ -297,7 +297,7 @@ const sentences: Readonly<Record<string, string>> = {
   delay_unordered: "投递时间不能与消息组同时使用：那会打乱顺序",
   lite_alone: "Lite 主题不能与消息组、投递时间或事务同时使用",
   lite_name: "Lite 主题的名称由 1 到 {most} 个字母、数字、'_' 或 '-' 组成",
-  topic_read_only: "主题 {name} 是只读的：执行 `ledgermq topic update --read-only=false` 后可再次接收消息",
+  topic_read_only: "主题 {name} 是只读的：执行 `ledgermq topic update {name} --read-only=false` 后可再次接收消息",
   topic_is_copy: "主题 {name} 是另一个集群的副本，由镜像 {mirror} 写入：请发送到源集群，或先运行 `ledgermq mirror promote {mirror} --topic {name}`",
   group_read_otherwise: "消费者组 {group} 有 {protocol} 的消费者，它们读取时不使用租约：请停止它们，或使用其他消费者组",
   topic_takes: "主题 {topic} 只接收 {wants} 消息，而该消息为 {is}",
