@@ -60,7 +60,7 @@ fn a_copy_knows_the_sends_from_before_a_growth_and_a_spread_that_it_has_not_seen
     std::fs::write(rows.path(), (0..32).map(row).collect::<String>()).expect("the rows");
     let send =
         |local: &Local| run(local, &format!("topic import orders --from-file {}", rows.path().display()));
-    run(&source, "topic create orders --queues 3");
+    run(&source, "topic create orders --type mixed --queues 3");
     send(&source);
     run(&source, "topic update orders --queues 5");
     run(&source, "topic spread orders --yes");
