@@ -306,34 +306,41 @@ impl<'a> Messages<'a> {
         let recent =
             topic.mapping.steps.iter().filter(|step| step.finished_ms + EARLIER_MAPPINGS_MS > now_ms);
         let promoted = topic.mapping.after_promotion(now_ms);
-        let is_spread = recent.clone().next().is_some();
-        if !is_spread && promoted.is_none() {
+        if recent.clone().next().is_none() && promoted.is_none() {
             return;
         }
-        let is_settled = !is_spread && promoted == Some(AskedReplica::Any);
-        let source = if is_settled { Source::Replica } else { Source::Leader };
         let of_copy = promoted.map(|_| topic.groups()).unwrap_or_default();
-        let mut by_group: BTreeMap<RaftGroupId, BTreeSet<usize>> = BTreeMap::new();
+        // By the broker group, and whether a spread has moved the messages from there.
+        let mut by_group: BTreeMap<(RaftGroupId, bool), BTreeSet<usize>> = BTreeMap::new();
         for (at, message) in messages.iter().enumerate() {
             if results[at].is_some() || !is_ordered(message) || message.dedup == 0 {
                 continue;
             }
-            let spread =
-                recent.clone().map(|step| topic.queues[(message.order_hash % u64::from(step.from)) as usize]);
-            for earlier in spread.chain(of_copy.iter().copied()).filter(|earlier| *earlier != message.group) {
+            let former = |from: u32| (topic.queues[(message.order_hash % u64::from(from)) as usize], true);
+            let earlier =
+                recent.clone().map(|step| former(step.from)).chain(of_copy.iter().map(|it| (*it, false)));
+            for earlier in earlier.filter(|(group, _)| *group != message.group) {
                 by_group.entry(earlier).or_default().insert(at);
             }
         }
         let sent: &[Publish] = messages;
-        let asked = by_group.into_iter().map(|(group, places)| async move {
+        let asked = by_group.into_iter().map(|((group, is_former), places)| async move {
             let question = Query::Known {
                 topic: topic.id,
-                generation: if is_settled { 0 } else { topic.mapping.generation },
+                // A broker group that got its first queue after the spread has no fence to wait for.
+                generation: if is_former { topic.mapping.generation } else { 0 },
                 queues: 0,
                 ids: places.iter().flat_map(|at| sent[*at].lookup_keys()).collect(),
                 held: places.iter().filter_map(|at| sent[*at].held_key()).collect(),
             };
-            let known = self.find_known(group, source, question, deadline).await;
+            if !is_former && promoted == Some(AskedReplica::Any) {
+                let known = self.find_known(group, Source::Replica, question.clone(), deadline).await;
+                // Only the leader may call a message a repeat: a replica can still have a value that no longer counts.
+                if !known.as_ref().is_ok_and(|known| known.iter().any(Option::is_some)) {
+                    return (group, places, known);
+                }
+            }
+            let known = self.find_known(group, Source::Leader, question, deadline).await;
             (group, places, known)
         });
         for (group, places, known) in futures::future::join_all(asked).await {

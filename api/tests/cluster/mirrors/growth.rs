@@ -71,3 +71,19 @@ fn a_copy_knows_the_sends_from_before_a_growth_and_a_spread_that_it_has_not_seen
     send(&target);
     assert_eq!(run(&target, "topic export orders").out.lines().count(), 32);
 }
+
+#[test]
+fn a_promoted_copy_takes_sends_after_a_spread_and_a_growth_into_another_broker_group() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 4);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>()).code(0);
+    run(&source, "topic create orders --type fifo --queues 2");
+    run(&target, &format!("mirror create dr --from {} --topics orders", source.endpoint));
+    until("the copy", || target.client(&["topic", "describe", "orders"]).code == 0);
+    run(&target, "mirror promote dr --yes");
+    run(&target, "topic update orders --queues 3");
+    run(&target, "topic spread orders --yes");
+    run(&target, "topic update orders --queues 8");
+    run(&target, "send orders --body a --message-group a");
+    assert_eq!(run(&target, "topic export orders").out.lines().count(), 1);
+}

@@ -78,7 +78,10 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
     if let Some(asked) = topic.mapping.after_promotion(now_ms) {
         // No send to the source can still arrive here, so this needs no fence.
         let lookup = if asked == AskedReplica::Any { Lookup::AtReplica } else { Lookup::AtLeader };
-        let all: BTreeSet<usize> = hashed().map(|(at, ..)| at).collect();
+        // A business key that no longer counts would lead a new message away from the queue that its producer chose.
+        let is_asked =
+            |(at, _, key): &(usize, _, Option<u128>)| key.is_none() || messages[*at].queue.is_none();
+        let all: BTreeSet<usize> = hashed().filter(is_asked).map(|(at, ..)| at).collect();
         for group in topic.groups().into_iter().filter(|_| !all.is_empty()) {
             found.entry((group, lookup)).or_default().extend(&all);
         }
