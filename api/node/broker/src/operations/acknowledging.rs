@@ -111,10 +111,13 @@ fn has_fixed_queue(Publish { order_hash, options, .. }: &Publish) -> bool {
 fn move_to(group: RaftGroupId, topic: &Topic, messages: &mut [Publish]) {
     let queues: Vec<_> = topic.queues_of(group).collect();
     for message in messages.iter_mut().filter(|message| message.group != group) {
-        // The messages of a chosen queue stay together, and so in order. A repeated send gets the same queue.
-        let is_chosen = message.order_hash == QUEUE_ORDER;
-        let choice = if is_chosen { message.queue.number.into() } else { message.dedup };
-        message.queue = queues[(choice % queues.len() as u128) as usize];
+        let at = match message.order_hash == QUEUE_ORDER {
+            // The messages of a chosen queue stay together, and so in order. Added queues do not change the one before it.
+            true => queues.iter().rposition(|queue| queue.number < message.queue.number).unwrap_or(0),
+            // A repeated send gets the same queue.
+            false => (message.dedup % queues.len() as u128) as usize,
+        };
+        message.queue = queues[at];
         message.group = group;
         message.options.backlog_max = topic.backlog_max_in(group);
     }
@@ -130,15 +133,18 @@ mod tests {
     use crate::message::publish::{Accepting, publish};
 
     #[test]
-    fn the_results_for_a_chosen_queue_move_to_one_queue() {
-        let topic = Topic { queues: [1, 2, 1, 2, 1].map(RaftGroupId).into(), ..topic() };
-        let result = |send_id| {
-            let record = MessageRecord { in_queue_order: true, ..MessageRecord::default() };
-            let message = NewMessage { queue: Some(1), send_id: Some(send_id), ..record.into() };
-            publish(message, &topic, Accepting { level: FeatureLevel::NEWEST, ..Accepting::default() })
-        };
-        let mut results: Vec<Publish> = (1..=16).map(result).collect();
-        move_to(RaftGroupId(1), &topic, &mut results);
-        assert!(results.iter().all(|it| (it.group, it.queue) == (RaftGroupId(1), results[0].queue)));
+    fn the_results_for_a_chosen_queue_move_to_one_queue_also_after_a_growth() {
+        for queues in [4, 6, 8] {
+            let queues = (0..queues).map(|number| RaftGroupId(1 + number % 2)).collect();
+            let topic = Topic { queues, ..topic() };
+            let result = |send_id| {
+                let record = MessageRecord { in_queue_order: true, ..MessageRecord::default() };
+                let message = NewMessage { queue: Some(3), send_id: Some(send_id), ..record.into() };
+                publish(message, &topic, Accepting { level: FeatureLevel::NEWEST, ..Accepting::default() })
+            };
+            let mut results: Vec<Publish> = (1..=16).map(result).collect();
+            move_to(RaftGroupId(1), &topic, &mut results);
+            assert!(results.iter().all(|it| (it.group, it.queue.number) == (RaftGroupId(1), 2)));
+        }
     }
 }
