@@ -72,6 +72,15 @@ fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported()
     node.run("ledgermq topic export reused --out same; ledgermq topic create again --dedup-property order");
     assert_eq!(node.json("ledgermq topic import again --from-file same")["imported"], 2);
 
+    let row = |due: i64| {
+        let (id, properties) = ("8", json!({ "order": "8" }));
+        json!({ "topic": "old", "stored_unix_ms": 1, "body": "a", "message_id": id, "properties": properties, "due_unix_ms": due })
+    };
+    let in_an_hour = wire::moment::now_unix_ms() + 3_600_000;
+    node.write("timers", [row(in_an_hour), row(in_an_hour + 1)]);
+    node.run("ledgermq topic create timers --type mixed --dedup-property order");
+    assert_eq!(node.json("ledgermq topic import timers --from-file timers")["imported"], 2);
+
     // Rows that a user has written are repeats of each other.
     node.write("written", ["a", "b"].map(|body| json!({ "body": body, "order": "8" })));
     assert_eq!(node.json("ledgermq topic import order --from-file written")["repeats"], 1);

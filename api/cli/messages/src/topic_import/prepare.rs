@@ -39,8 +39,20 @@ impl Import<'_> {
             None => None,
         };
         let Some(value) = value.filter(|_| record.origin != Origin::Written) else { return false };
-        let Record { message_id, born_unix_ms, tag, keys, message_group, properties, body, .. } = record;
-        let message = (message_id, born_unix_ms, tag, keys, message_group, properties, hash64(body));
+        let Record {
+            message_id,
+            born_unix_ms,
+            tag,
+            keys,
+            message_group,
+            properties,
+            due,
+            priority,
+            body,
+            ..
+        } = record;
+        let message =
+            (message_id, born_unix_ms, tag, keys, message_group, properties, due, priority, hash64(body));
         let is_new_row = self.dedup_rows.is_first(&format!("{message:?}"));
         !self.dedup_values.is_first(value) && is_new_row
     }
