@@ -17,9 +17,9 @@ use crate::message::{names, sent};
 use crate::server::client::Client;
 
 /// The first retry has this level: 10 s.
-const FIRST_LEVEL: i64 = 3;
+pub(super) const FIRST_LEVEL: i64 = 3;
 
-/// Stores a copy for the consumer group of the client. If this fails, the client sends the copy itself.
+/// Stores a copy for the consumer group of the client. If this fails, a Java client sends the copy itself.
 ///
 /// # Errors
 /// If the message is not found, or the copy was not stored.

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 use wire::properties::SHARDING_KEY;
 
 use super::reply_to::{ReplyTo, stamped};
+use super::retry::FIRST_LEVEL;
 use super::{Handler, originals, own_topics, recall};
 use crate::commands::send::{BatchEntry, SendHeader, check_properties, is_batch, read_batch, topic};
 use crate::commands::{Refusal, Reply, check_length};
@@ -26,9 +27,9 @@ use crate::message::sent::{self, Sent};
 use crate::message::{REGION, bits, compression, names, number, properties};
 use crate::server::client::Client;
 
-/// The version of the Java client 5.0.0. An older orderly consumer does not count its last attempt in the copy that it sends, so the
-/// count never exceeds the maximum. The brokers of those versions expect that.
-const COUNTS_LAST_ATTEMPT_SINCE: i32 = 413;
+/// The version of the Java client 5.1.1. An older orderly consumer does not count its last attempt in the copy that it sends, so the
+/// count never exceeds the maximum.
+const COUNTS_LAST_ATTEMPT_SINCE: i32 = 435;
 
 /// Stores the messages of a request.
 ///
@@ -137,9 +138,15 @@ pub async fn with_zlib(handler: &Handler, caller: &Caller, header: &mut SendHead
 }
 
 /// A consumer sends a message that it cannot process to the topic for retries. After the last attempt it is a dead letter.
-fn move_to_dead_letters(header: &mut SendHeader, omits_last_attempt: bool) {
+fn move_to_dead_letters(header: &mut SendHeader, is_old_java: bool) {
+    // Clients derive the delay level from the count before the last attempt, so the level shows whether they have counted it.
+    let omits_last_attempt = || {
+        let level =
+            properties::get(&header.properties, names::DELAY_LEVEL).and_then(|level| level.parse().ok());
+        is_old_java && level == Some(FIRST_LEVEL + i64::from(header.reconsume_times))
+    };
     if let Some(group) = header.topic.strip_prefix(RETRIES)
-        && header.reconsume_times.saturating_add(omits_last_attempt.into()) > header.max_reconsume_times
+        && header.reconsume_times.saturating_add(omits_last_attempt().into()) > header.max_reconsume_times
     {
         header.topic = format!("{DEAD_LETTERS}{group}");
     }
@@ -264,7 +271,7 @@ mod tests {
 
     #[test]
     fn the_last_copy_of_a_consumer_is_a_dead_letter() {
-        let moved = |topic: &str, reconsume_times, is_old| {
+        let moved = |topic: &str, reconsume_times, level: i32, is_old| {
             let mut header = SendHeader {
                 topic: topic.to_owned(),
                 producer_group: "p".to_owned(),
@@ -273,17 +280,18 @@ mod tests {
                 sys_flag: 0,
                 born_ms: 0,
                 flag: 0,
-                properties: String::new(),
+                properties: format!("DELAY\u{1}{level}\u{2}"),
                 reconsume_times,
                 max_reconsume_times: 2,
             };
             move_to_dead_letters(&mut header, is_old);
             header.topic
         };
-        for (is_old, last) in [(false, 3), (true, 2)] {
-            assert_eq!(moved("%RETRY%g", last - 1, is_old), "%RETRY%g");
-            assert_eq!(moved("%RETRY%g", last, is_old), "%DLQ%g");
-            assert_eq!(moved("orders", last, is_old), "orders");
+        // An old orderly consumer has not counted its last attempt. Old concurrent consumers and all newer ones have.
+        for (is_old, last, level) in [(true, 2, 5), (true, 3, 5), (false, 3, 5)] {
+            assert_eq!(moved("%RETRY%g", last - 1, level - 1, is_old), "%RETRY%g");
+            assert_eq!(moved("%RETRY%g", last, level, is_old), "%DLQ%g");
+            assert_eq!(moved("orders", last, level, is_old), "orders");
         }
     }
 
