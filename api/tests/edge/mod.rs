@@ -6,6 +6,7 @@ pub mod client;
 mod compacted;
 mod consuming;
 mod cut_answers;
+mod go_clients;
 mod http_api;
 mod limits;
 mod long_lists;

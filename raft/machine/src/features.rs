@@ -163,6 +163,8 @@ impl FeatureLevel {
     pub const NOTED_RECOVERIES: FeatureLevel = FeatureLevel(12);
     /// A business key stays in its broker group when its topic gets more queues ([`crate::catalog::Mapping::keyed`]).
     pub const KEYS_IN_PLACE: FeatureLevel = FeatureLevel(12);
+    /// A receive can take only one message of each message group ([`crate::request::TopicRules::one_per_group`]).
+    pub const UNORDERED_BATCHES: FeatureLevel = FeatureLevel(12);
     /// A copy notes the time of its promotion ([`crate::catalog::Mapping::promoted_ms`]).
     pub const PROMOTION_TIMES: FeatureLevel = FeatureLevel(12);
     /// A copy gets the added queues and the spreads of its original during its promotion ([`crate::mirrors::SealedCopy::queues`]).

@@ -196,6 +196,9 @@ pub struct TopicRules {
     /// A parked or returned message is followed by those of its message group that have had no attempt. With a single attempt, no
     /// message is followed at all. The node sets this from [`crate::features::FeatureLevel::FOLLOWERS_IN_BATCH`] on.
     pub takes_followers: bool,
+    /// No message follows another one of its message group in the batch. For clients that do not process a batch in order. Needs
+    /// [`crate::features::FeatureLevel::UNORDERED_BATCHES`].
+    pub one_per_group: bool,
     /// From the setting of the consumer group: see [`GroupSettings::isolate_retries`].
     pub isolation: Isolation,
     /// From the size of the messages that the client has room for.

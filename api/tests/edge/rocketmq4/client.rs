@@ -92,6 +92,7 @@ pub struct Older {
     pub id: String,
     /// The number of its release.
     pub version: i32,
+    pub language: &'static str,
     /// The user that signs its requests, and the secret.
     user: Option<(String, String)>,
     stream: TcpStream,
@@ -106,6 +107,7 @@ impl Older {
         Older {
             id: id.to_owned(),
             version: 401,
+            language: "JAVA",
             user: None,
             stream,
             opaque: 0,
@@ -174,12 +176,17 @@ impl Older {
         });
         fields.extend(signature.as_deref().map(|signature| ("Signature", signature)));
         let header = json!({
-            "code": code, "extFields": fields, "flag": flag, "language": "JAVA", "opaque": opaque,
+            "code": code, "extFields": fields, "flag": flag, "language": self.language, "opaque": opaque,
             "serializeTypeCurrentRPC": "JSON", "version": self.version,
         });
         let header = header.to_string();
         let length = (4 + header.len() + body.len()) as u32;
         [&length.to_be_bytes()[..], &(header.len() as u32).to_be_bytes(), header.as_bytes(), body].concat()
+    }
+
+    /// Whether an answer is among the frames that were read so far.
+    pub fn has_answer(&self, opaque: i64) -> bool {
+        self.answers.contains_key(&opaque)
     }
 
     /// Waits for an answer.

@@ -8,8 +8,8 @@ use store::tables::queues::deleted::Deleted;
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
     FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, IS_DATED, LAST_FLAG_BYTES, LAST_FLAG_FOLLOWERS, LAST_FLAG_LARGE,
-    LAST_FLAG_REPEATS, LAST_FLAG_SENDER, LAST_FLAG_TURNS, NOTES_READ, START_FIRST, START_LAST, START_TIME,
-    SUBSCRIBE_COMMITS, SUBSCRIBE_NAMED, TO_OFFSET,
+    LAST_FLAG_REPEATS, LAST_FLAG_SENDER, LAST_FLAG_TURNS, NOTES_READ, ONE_PER_GROUP, START_FIRST, START_LAST,
+    START_TIME, SUBSCRIBE_COMMITS, SUBSCRIBE_NAMED, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
@@ -373,7 +373,9 @@ fn with_last_flags(mut receive: Receive, verdicts: Vec<Verdict>, reader: &mut Re
             receive.rules.sender = reader.varint()?;
         }
         if !reader.is_empty() {
-            receive.rules.notes_read = reader.u8().filter(|byte| *byte == NOTES_READ).map(|_| true)?;
+            let end = reader.u8().filter(|end| (1..=NOTES_READ | ONE_PER_GROUP).contains(end))?;
+            receive.rules.notes_read = end & NOTES_READ != 0;
+            receive.rules.one_per_group = end & ONE_PER_GROUP != 0;
         }
     }
     Some(Command::Receive(ReceiveCommand { receive, verdicts }))

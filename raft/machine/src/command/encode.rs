@@ -23,6 +23,8 @@ pub(super) const LAST_FLAG_REPEATS: u8 = 64;
 pub(super) const LAST_FLAG_TURNS: u8 = 128;
 /// The optional byte after the fields of the last flags.
 pub(super) const NOTES_READ: u8 = 1;
+/// In the same byte as [`NOTES_READ`].
+pub(super) const ONE_PER_GROUP: u8 = 2;
 
 /// Space for the options of most messages.
 const USUAL_EXTRAS_BYTES: usize = 32;
@@ -121,7 +123,9 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
         | if receive.rules.takes_followers { LAST_FLAG_FOLLOWERS } else { 0 }
         | if receive.rules.only_repeats { LAST_FLAG_REPEATS } else { 0 }
         | if receive.rules.in_turns { LAST_FLAG_TURNS } else { 0 };
-    out.extend((flags != 0 || receive.rules.notes_read).then_some(flags));
+    let end = if receive.rules.notes_read { NOTES_READ } else { 0 }
+        | if receive.rules.one_per_group { ONE_PER_GROUP } else { 0 };
+    out.extend((flags != 0 || end != 0).then_some(flags));
     if let Some(bytes_max) = bytes_max {
         put_varint(&mut out, bytes_max.into());
     }
@@ -133,7 +137,7 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
     if let Some(sender) = sender {
         put_varint(&mut out, sender);
     }
-    out.extend(receive.rules.notes_read.then_some(NOTES_READ));
+    out.extend((end != 0).then_some(end));
     finish(out)
 }
 

@@ -306,6 +306,7 @@ mod tests {
                 sender,
                 only_repeats,
                 notes_read: bits % 13 == 0,
+                one_per_group: bits % 6 == 0,
             };
             let interval_ns = if bits & 32 != 0 { 20_000_000 } else { 0 };
             let sent =

@@ -8,7 +8,7 @@ impl Receive {
     /// The highest attempt of a message that later messages of its group can follow in a batch. If it fails, they lose an attempt
     /// without a run. So with a single attempt no message follows another.
     pub(super) fn followed_attempt_max(&self) -> u16 {
-        if self.rules.takes_followers && self.max_attempts <= 1 {
+        if self.rules.one_per_group || self.rules.takes_followers && self.max_attempts <= 1 {
             0
         } else if self.rules.lone_retries {
             1

@@ -320,6 +320,7 @@ pub fn receive(words: &Words) -> Receive {
             takes_followers: words.has("followers"),
             only_repeats: false,
             notes_read: words.has("notes-read"),
+            one_per_group: words.has("one-per-group"),
             sender: words.number("sender", 0),
             isolation: match words.text("isolate") {
                 None => machine::request::Isolation::None,

@@ -105,48 +105,49 @@ pub fn step() -> impl Strategy<Value = Step> {
     let backlog_max = prop_oneof![1 => Just(0), 2 => 1u64..5, 2 => 5u64..30];
     let receive = (1u32..3, 1u16..6, 0u64..40, any::<bool>(), 1u64..3, 0u64..4, 0u64..3, rules);
     prop_oneof![
-        10 => (0u32..2, id(), 0u64..3, 0u64..3)
-            .prop_map(|(queue, id, tag, order)| Step::Publish { queue, id, tag, order }),
-        3 => (0u32..2, proptest::collection::vec((id(), 0u64..3), 1..6), backlog_max)
-            .prop_map(|(queue, messages, backlog_max)| Step::PublishAll { queue, messages, backlog_max }),
-        2 => (1u32..3, 0u32..2, any::<bool>(), 0u64..12, any::<bool>()).prop_map(
-            |(consumer, queue, from_last, offset, commits)| Step::Subscribe {
-                consumer, queue, from_last, offset, commits
-            }
-        ),
-        8 => receive.prop_map(|(consumer, max, invisible, renew, client, attempt, tag, rules)| Step::Receive {
-            consumer, max, invisible_ms: invisible * 1000, renew, client, attempt, tag,
-            // The witness does not know which messages of a message group have expired.
-            rules: TopicRules {
-                by_priority: rules.0,
-                ttl_ms: if consumer == 1 { 0 } else { rules.1 },
-                size: rules.2,
-                notes_read: attempt % 2 == 0,
-                ..TopicRules::default()
-            },
-        }),
-        4 => (1u32..3, 1u16..6, 0u64..4, 0u64..20, 0u64..20, 1u64..4).prop_map(
-            |(consumer, max, attempt, from, length, every)| Step::Judged {
-                consumer, max, attempt, from, length, every
-            }
-        ),
-        4 => proptest::collection::vec(0usize..8, 1..4).prop_map(Step::Acknowledge),
-        // Whole batches, in any order: of several queues and consumer groups, and some receipts twice.
-        2 => proptest::collection::vec(0usize..16, 4..20).prop_map(Step::Acknowledge),
-        2 => (0usize..8, 0u64..40).prop_map(|(receipt, seconds)| Step::Change(receipt, seconds * 1000)),
-        // Few values, so that some changes repeat the one before.
-        4 => (0usize..3, 0u64..2, any::<bool>()).prop_map(|(back, long, counts)| Step::ExactChange {
-            back, invisible_ms: long * 30_000, counts
-        }),
-        1 => (0usize..8).prop_map(Step::Bury),
-        1 => proptest::collection::vec(0u64..12, 1..4).prop_map(Step::Resend),
-        1 => (1u64..3).prop_map(Step::Release),
-        1 => (1u64..3, 0u64..60).prop_map(|(client, seconds)| Step::Renew(client, seconds * 1000)),
-        1 => (0u64..20, 0u64..30).prop_map(|(back, within)| Step::Doubt(back * 1000, within * 1000)),
-        6 => wait_step().prop_map(Step::Wait),
-        1 => (1u32..3).prop_map(Step::Leave),
-        1 => (1u32..3, 0u32..2, target).prop_map(|(consumer, queue, to)| Step::Move(consumer, queue, to)),
-    ]
+            10 => (0u32..2, id(), 0u64..3, 0u64..3)
+                .prop_map(|(queue, id, tag, order)| Step::Publish { queue, id, tag, order }),
+            3 => (0u32..2, proptest::collection::vec((id(), 0u64..3), 1..6), backlog_max)
+                .prop_map(|(queue, messages, backlog_max)| Step::PublishAll { queue, messages, backlog_max }),
+            2 => (1u32..3, 0u32..2, any::<bool>(), 0u64..12, any::<bool>()).prop_map(
+                |(consumer, queue, from_last, offset, commits)| Step::Subscribe {
+                    consumer, queue, from_last, offset, commits
+                }
+            ),
+            8 => receive.prop_map(|(consumer, max, invisible, renew, client, attempt, tag, rules)| Step::Receive {
+                consumer, max, invisible_ms: invisible * 1000, renew, client, attempt, tag,
+                // The witness does not know which messages of a message group have expired.
+                rules: TopicRules {
+                    by_priority: rules.0,
+                    ttl_ms: if consumer == 1 { 0 } else { rules.1 },
+                    size: rules.2,
+                    notes_read: attempt % 2 == 0,
+    one_per_group: attempt % 5 == 0,
+                    ..TopicRules::default()
+                },
+            }),
+            4 => (1u32..3, 1u16..6, 0u64..4, 0u64..20, 0u64..20, 1u64..4).prop_map(
+                |(consumer, max, attempt, from, length, every)| Step::Judged {
+                    consumer, max, attempt, from, length, every
+                }
+            ),
+            4 => proptest::collection::vec(0usize..8, 1..4).prop_map(Step::Acknowledge),
+            // Whole batches, in any order: of several queues and consumer groups, and some receipts twice.
+            2 => proptest::collection::vec(0usize..16, 4..20).prop_map(Step::Acknowledge),
+            2 => (0usize..8, 0u64..40).prop_map(|(receipt, seconds)| Step::Change(receipt, seconds * 1000)),
+            // Few values, so that some changes repeat the one before.
+            4 => (0usize..3, 0u64..2, any::<bool>()).prop_map(|(back, long, counts)| Step::ExactChange {
+                back, invisible_ms: long * 30_000, counts
+            }),
+            1 => (0usize..8).prop_map(Step::Bury),
+            1 => proptest::collection::vec(0u64..12, 1..4).prop_map(Step::Resend),
+            1 => (1u64..3).prop_map(Step::Release),
+            1 => (1u64..3, 0u64..60).prop_map(|(client, seconds)| Step::Renew(client, seconds * 1000)),
+            1 => (0u64..20, 0u64..30).prop_map(|(back, within)| Step::Doubt(back * 1000, within * 1000)),
+            6 => wait_step().prop_map(Step::Wait),
+            1 => (1u32..3).prop_map(Step::Leave),
+            1 => (1u32..3, 0u32..2, target).prop_map(|(consumer, queue, to)| Step::Move(consumer, queue, to)),
+        ]
 }
 
 pub fn rare_step() -> impl Strategy<Value = Step> {

@@ -14,6 +14,7 @@ use wire::values::Millis;
 
 use super::received::Received;
 use super::{Client, Consumer};
+use crate::caller::ClientLanguage;
 use crate::check::Rules;
 use crate::connections::usage::{LimitedResource, Reservation};
 use crate::delivery::batch_size::{Room, size_in};
@@ -174,6 +175,8 @@ impl Consumer<'_> {
             attempt,
             sender: call.sender,
             filter: &tags,
+            // The push consumer for Go continues with its batch while a failed message waits for its retry.
+            one_per_group: consumer.fifo && call.is_renewed && caller.language == ClientLanguage::Go,
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
                 (false, _) => Isolation::None,
@@ -269,6 +272,7 @@ struct Wanted<'a> {
     sender: u64,
     filter: &'a Filter,
     isolation: Isolation,
+    one_per_group: bool,
 }
 
 /// Whether the push consumers of a consumer group read each queue separately. The levels of a priority topic are read together:
@@ -331,6 +335,7 @@ async fn receives(
     let turn = wanted.attempt as usize % groups.len().max(1);
     groups.rotate_left(turn);
     let dead_letters = resolve::dead_letter_queues(&broker.node, consumer, &groups, deadline).await?;
+    let level = broker.node.catalog().feature_level;
     let rules = TopicRules {
         by_priority: topic.kind == TopicType::Priority,
         ttl_ms: topic.settings.ttl_ms.unwrap_or(0),
@@ -338,7 +343,8 @@ async fn receives(
         lone_retries: false,
         isolation: wanted.isolation,
         sender: wanted.sender,
-        notes_read: broker.node.catalog().feature_level >= FeatureLevel::PULL_SUBSCRIPTIONS,
+        notes_read: level >= FeatureLevel::PULL_SUBSCRIPTIONS,
+        one_per_group: wanted.one_per_group && level >= FeatureLevel::UNORDERED_BATCHES,
         ..TopicRules::default()
     };
     let interval_ns = match consumer.settings.rate() {

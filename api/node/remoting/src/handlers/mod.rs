@@ -215,6 +215,9 @@ struct Pending {
     frame: Frame,
     is_one_way: bool,
     may_go_away: bool,
+    /// The Go client takes every answer to a message that it sends back for a success, and commits the message. Without an answer
+    /// it consumes the message again.
+    overlooks_errors: bool,
 }
 
 impl Pending {
@@ -226,6 +229,7 @@ impl Pending {
             frame: asked.answer(),
             is_one_way: asked.is_one_way(),
             may_go_away: asked.may_go_away(),
+            overlooks_errors: asked.code == request::CONSUMER_SEND_MSG_BACK && asked.language == "GO",
         }
     }
 
@@ -246,7 +250,7 @@ impl Pending {
     /// The answer. `None` if the client expects none.
     fn answer(self, handler: &Handler, client: &Client, replied: Result<Reply, Refusal>) -> Option<Outgoing> {
         let goes_away = self.goes_away(handler);
-        let Pending { mut frame, is_one_way, kind, .. } = self;
+        let Pending { mut frame, is_one_way, kind, overlooks_errors, .. } = self;
         let mut unread = None;
         let usage = &handler.broker.usage;
         let replied = replied.and_then(|reply| {
@@ -269,6 +273,10 @@ impl Pending {
                 let why = shortened_error(why);
                 unread = Some(usage.keep(&client.peer.holder, LimitedResource::AnswerBytes, why.len()));
                 tracing::debug!(client = client.address, why, "refused a request of an older client");
+                // A message that is gone can never be sent back, and would block the commits of its queue.
+                if overlooks_errors && code != Code::MessageIllegal {
+                    return None;
+                }
                 (frame.code, frame.remark) = (code as i32, Some(why));
             }
             Err(Refusal::Silence) => return None,
