@@ -43,6 +43,8 @@ const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(20);
 pub struct Remains {
     /// The running nodes whose replica has entries, each with its last index. The best one for a recovery comes first.
     pub survivors: Vec<(NodeId, u64)>,
+    /// The same for replicas that have moved away. They can only be salvaged.
+    pub moved: Vec<(NodeId, u64)>,
     /// The nodes with a replica that do not answer. Their data may still exist.
     pub silent: Vec<NodeId>,
     /// The feature level to which the cluster must be raised to give up the group, if it is below it.
@@ -62,16 +64,14 @@ impl Membership {
             let mut replicas: Vec<_> = lost.on_disks().filter(|replica| replica.last_index > 1).collect();
             // Not by what is applied: after a restart a replica applies nothing until it has a leader.
             // The last entries of a longer log with an older term were never committed.
-            // A replica that has moved away comes last: it can only be salvaged.
+            replicas.sort_by_key(|it| Reverse((it.last_term, it.last_index, lost.voters.contains(&it.node))));
             let placement = self.router.placement(group);
-            replicas.sort_by_key(|replica| {
-                let (is_placed, votes) =
-                    (placement.contains(&replica.node), lost.voters.contains(&replica.node));
-                Reverse((is_placed, replica.last_term, replica.last_index, votes))
-            });
+            let ends = replicas.iter().map(|replica| (replica.node, replica.last_index));
+            let (survivors, moved) = ends.partition(|(node, _)| placement.contains(node));
             let silent = status.nodes.iter().filter(|node| !node.alive).map(|node| node.info.id);
             Ok(Remains {
-                survivors: replicas.iter().map(|replica| (replica.node, replica.last_index)).collect(),
+                survivors,
+                moved,
                 silent: silent.filter(|id| placement.contains(id)).collect(),
                 raises_level: self.missing_level(&status, group)?,
             })

@@ -2,7 +2,7 @@
 
 use broker::{Administrator, Fault};
 use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX, Topic};
-use machine::names::RaftGroupId;
+use machine::names::{NodeId, RaftGroupId};
 use proto::admin::{GiveUpBrokerGroupRequest, GiveUpBrokerGroupResponse, LostQueues, SurvivingReplica};
 use tokio::time::Instant;
 
@@ -24,9 +24,9 @@ pub(super) async fn give_up(
         answer.successor = successor.to_string();
     } else {
         let remains = cluster.remains(group, deadline).await?;
-        let survivors = remains.survivors.into_iter();
-        answer.survivors =
-            survivors.map(|(node, last_index)| SurvivingReplica { node: node.0, last_index }).collect();
+        let wire = |(node, last_index): (NodeId, u64)| SurvivingReplica { node: node.0, last_index };
+        answer.survivors = remains.survivors.into_iter().map(wire).collect();
+        answer.moved = remains.moved.into_iter().map(wire).collect();
         answer.silent_nodes = remains.silent.iter().map(|node| node.0).collect();
         answer.raises_feature_level = remains.raises_level.map_or(0, |level| level.0);
     }

@@ -118,12 +118,14 @@ fn value(group: &str, loss: &GiveUpBrokerGroupResponse, successor: &str) -> Valu
             "compacted": it.compacted, "mirror": text(&it.mirror), "work_queue": it.work_queue,
         })
     });
-    let survivors = loss.survivors.iter().map(|it| json!({ "node": it.node, "last_index": it.last_index }));
+    let [survivors, moved] = [&loss.survivors, &loss.moved].map(|replicas| {
+        replicas.iter().map(|it| json!({ "node": it.node, "last_index": it.last_index })).collect::<Vec<_>>()
+    });
     json!({
         "group": group, "given_up": !successor.is_empty(), "successor": text(successor),
         "topics": topics.collect::<Vec<_>>(), "consumer_groups": loss.consumer_groups,
         "dead_letters": loss.dead_letters, "packs": text(&loss.packs),
-        "survivors": survivors.collect::<Vec<_>>(), "silent_nodes": loss.silent_nodes,
+        "survivors": survivors, "moved": moved, "silent_nodes": loss.silent_nodes,
         "raises_feature_level": Some(loss.raises_feature_level).filter(|level| *level > 0),
     })
 }
@@ -135,7 +137,8 @@ fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView, level
         None => format!("node {id}"),
     };
     let mut lines = Vec::new();
-    for replica in &loss.survivors {
+    let mut replicas = loss.survivors.iter().chain(&loss.moved);
+    for replica in replicas.clone() {
         lines.push(format!(
             "{} still has a replica of {group}, up to entry {}.",
             node(replica.node),
@@ -143,7 +146,7 @@ fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView, level
         ));
     }
     let placement = view.groups.iter().find(|known| known.name == group).and_then(|it| it.placement.as_ref());
-    lines.extend(loss.survivors.first().map(|best| match placement.is_none_or(|it| it.contains(&best.node)) {
+    lines.extend(replicas.next().map(|best| match placement.is_none_or(|it| it.contains(&best.node)) {
         true => format!(
             "To keep its messages, do not give up {group}. Stop {}, and run there: ledgermq cluster recover --data DIR --group \
              {group}",

@@ -253,7 +253,8 @@ fn check_is_lost(plan: &RecoveryPlan, status: &admin::ClusterStatusResponse) -> 
             ),
             format!(
                 "Start node {node}, and stop node {better}. There, save the messages with `ledgermq log salvage`, and discard the \
-                 replica with `ledgermq cluster repair {better} --data DIR --group {}`. Start node {better}, and repeat this recovery",
+                 replica with `ledgermq cluster repair {better} --data DIR --group {}`. Start node {better}, stop node {node} again, \
+                 and repeat this recovery",
                 own.name
             ),
         );
