@@ -89,6 +89,7 @@ impl Answer {
 
 /// A client of RocketMQ 4. It never connects again.
 pub struct Older {
+    pub language: &'static str,
     stream: TcpStream,
     user: Option<(&'static str, &'static str)>,
     opaque: i64,
@@ -101,7 +102,7 @@ pub struct Older {
 impl Older {
     pub async fn connect(address: (&str, u16), user: Option<(&'static str, &'static str)>) -> Older {
         let stream = TcpStream::connect(address).await.expect("a connection");
-        Older { stream, user, opaque: 0, answers: HashMap::new(), told: Vec::new() }
+        Older { language: "JAVA", stream, user, opaque: 0, answers: HashMap::new(), told: Vec::new() }
     }
 
     /// Sends a request, and returns the number of its answer.
@@ -120,7 +121,7 @@ impl Older {
             );
         }
         self.opaque += 1;
-        let header = json!({ "code": code, "extFields": fields, "language": "JAVA", "opaque": self.opaque, "version": 407 });
+        let header = json!({ "code": code, "extFields": fields, "language": self.language, "opaque": self.opaque, "version": 407 });
         let header = header.to_string();
         let lengths =
             [4 + header.len() + body.len(), header.len()].map(|length| (length as u32).to_be_bytes());
@@ -207,6 +208,26 @@ impl Older {
         }
         let offset = answer.header["extFields"]["queueOffset"].as_str().and_then(|text| text.parse().ok());
         offset.unwrap_or_else(|| panic!("{}", answer.header))
+    }
+
+    /// The port of the broker that the first message of `orders` names as its store.
+    pub async fn store_port(&mut self) -> u16 {
+        let fields = [
+            ("consumerGroup", "older"),
+            ("topic", "orders"),
+            ("queueId", "0"),
+            ("queueOffset", "0"),
+            ("maxMsgNums", "1"),
+            ("sysFlag", "6"),
+            ("subscription", "*"),
+            ("commitOffset", "0"),
+            ("suspendTimeoutMillis", "15000"),
+            ("subVersion", "1"),
+        ];
+        let pulled = self.call(11, &fields, "").await;
+        assert!(pulled.is_ok(), "{}", pulled.header);
+        // The store's IPv4 address is at 64, and its port has four bytes.
+        u16::from_be_bytes([pulled.body[70], pulled.body[71]])
     }
 
     /// Sends a heartbeat as a member of the consumer group `older`.

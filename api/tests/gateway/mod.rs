@@ -104,6 +104,21 @@ async fn clients_of_both_protocols_outlive_every_killed_node() {
 }
 
 #[tokio::test]
+async fn a_go_consumer_is_told_to_send_failed_messages_back_through_its_gateway() {
+    let mut cluster = Cluster::start(false);
+    let gateway = cluster.gateway(&[]);
+    (1..=3).for_each(|node| cluster.until_seen(node, &gateway));
+    let port = gateway.port + BROKER;
+    let mut java = Older::connect((LOOPBACK, port), None).await;
+    let asked = java.starts_send("FIRST").await;
+    java.ends_send(asked, "FIRST").await;
+    assert_ne!(java.store_port().await, port);
+    let mut go = Older::connect((LOOPBACK, port), None).await;
+    go.language = "GO";
+    assert_eq!(go.store_port().await, port);
+}
+
+#[tokio::test]
 async fn clients_of_a_protected_cluster_outlive_every_silent_node() {
     let mut cluster = Cluster::start(true);
     let (trusted, secret) = (cluster.file("node.pem"), cluster.file("gateway"));

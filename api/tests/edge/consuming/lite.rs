@@ -288,6 +288,14 @@ async fn a_fifo_consumer_group_reads_each_lite_topic_in_order() {
     assert_eq!(client.receive(one(200)).await.0.code(), Code::MessageNotFound);
     assert_eq!(client.ack("devices", "g", &held).await.status, Some(ok()));
     assert_eq!(client.bodies(one(5_000)).await, ["a2"]);
+
+    // The push consumer for Go does not keep the order of a batch, and chooses its own lease.
+    let go = Client { language: "GOLANG", ..server.client("go").await };
+    assert_eq!(sync(&go, LiteSubscriptionAction::CompleteAdd, &["c"]).await, Code::Ok);
+    for body in ["c1", "c2"] {
+        go.send(lite("c", body)).await;
+    }
+    assert_eq!(go.bodies(receive("devices", "g", 5_000)).await, ["c1"]);
 }
 
 #[tokio::test]

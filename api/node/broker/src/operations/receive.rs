@@ -175,8 +175,11 @@ impl Consumer<'_> {
             attempt,
             sender: call.sender,
             filter: &tags,
-            // The push consumer for Go continues with its batch while a failed message waits for its retry.
-            one_per_group: consumer.fifo && call.is_renewed && caller.language == ClientLanguage::Go,
+            // The push consumers for Go continue with a batch while a failed message waits for its retry. That for lite topics
+            // chooses its own lease.
+            one_per_group: consumer.fifo
+                && caller.language == ClientLanguage::Go
+                && (call.is_renewed || topic.kind == TopicType::Lite),
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
                 (false, _) => Isolation::None,
