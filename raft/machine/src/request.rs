@@ -193,8 +193,8 @@ pub struct TopicRules {
     /// A redelivered message is the only one of its message group in flight, until it is acknowledged. The node sets
     /// this from [`crate::features::FeatureLevel::RETRIES`] on.
     pub lone_retries: bool,
-    /// A parked or returned message is followed by those of its message group that have had no attempt. With a single attempt, no
-    /// message is followed at all. The node sets this from [`crate::features::FeatureLevel::FOLLOWERS_IN_BATCH`] on.
+    /// A parked or returned message is followed by those of its message group that have had no attempt, and by no others. With a
+    /// single attempt, no message is followed at all. The node sets this from [`crate::features::FeatureLevel::FOLLOWERS_IN_BATCH`] on.
     pub takes_followers: bool,
     /// No message follows another one of its message group in the batch. For clients that do not process a batch in order. Needs
     /// [`crate::features::FeatureLevel::UNORDERED_BATCHES`].

@@ -16,6 +16,12 @@ impl Receive {
             u16::MAX
         }
     }
+
+    /// The same for a later message that has had this many attempts. A postponed message keeps its own attempts, so a message
+    /// that followed it again and again would lose all of them without a run.
+    pub(super) fn followed_by_attempt_max(&self, attempts: u16) -> u16 {
+        if self.rules.takes_followers && attempts > 0 { 0 } else { self.followed_attempt_max() }
+    }
 }
 
 impl Cursor {

@@ -203,7 +203,8 @@ impl<T: TableStore> Machine<T> {
                 // This receive has leased it, for a duration of 0.
                 continue;
             }
-            if cursor.is_blocked(offset, slot.order_hash, first_lease, batch.command.followed_attempt_max()) {
+            let followed_max = batch.command.followed_by_attempt_max(slot.attempt);
+            if cursor.is_blocked(offset, slot.order_hash, first_lease, followed_max) {
                 // It becomes ready again when the message before it is removed.
                 cursor.ready.remove(&offset);
                 continue;
