@@ -78,10 +78,8 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
     if let Some(asked) = topic.mapping.after_promotion(now_ms) {
         // No send to the source can still arrive here, so this needs no fence.
         let lookup = if asked == AskedReplica::Any { Lookup::AtReplica } else { Lookup::AtLeader };
-        // A business key that no longer counts would lead a new message away from the queue that its producer chose.
-        let is_asked =
-            |(at, _, key): &(usize, _, Option<u128>)| key.is_none() || messages[*at].queue.is_none();
-        let all: BTreeSet<usize> = hashed().filter(is_asked).map(|(at, ..)| at).collect();
+        // A business key leads to its own broker group. Another one may know an earlier use of the key, which no longer counts.
+        let all: BTreeSet<usize> = hashed().filter(|(.., key)| key.is_none()).map(|(at, ..)| at).collect();
         for group in topic.groups().into_iter().filter(|_| !all.is_empty()) {
             found.entry((group, lookup)).or_default().extend(&all);
         }
@@ -158,5 +156,16 @@ mod tests {
         assert_eq!(asked(0), [1, 2].map(|group| (RaftGroupId(group), Lookup::AtLeader)));
         assert_eq!(asked(DEDUP_WINDOW_MS / 2), [1, 2].map(|group| (RaftGroupId(group), Lookup::AtReplica)));
         assert_eq!(asked(2 * DEDUP_WINDOW_MS), []);
+    }
+
+    #[test]
+    fn a_business_key_is_not_looked_up_after_a_promotion() {
+        let mut topic = Topic { queues: [1, 2].map(RaftGroupId).into(), ..topic() };
+        topic.mapping.promoted_ms = clock::now_ms();
+        topic.settings.dedup_property = Some("order".to_owned());
+        let mut message = sent();
+        (message.record.message_group, message.record.properties) =
+            (None, vec![("order".into(), "7".into())]);
+        assert_eq!(candidates(&topic, &[message]), Candidates::new());
     }
 }
