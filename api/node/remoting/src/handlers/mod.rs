@@ -198,11 +198,8 @@ impl Handler {
 
     /// The address of this node in messages for a client. The client takes message ids apart, and may send requests there.
     fn store_host(&self, client: &Client) -> SocketAddr {
-        // An orderly Go consumer sends a failed message back to this address, whatever its route says. It may reach only its gateway.
-        let gateway = client.peer.gateway.as_deref().filter(|_| client.program().0 == "GO");
-        let gateway = gateway.and_then(|gateway| gateway.as_str().parse().ok());
         let reached = || client.peer.local_address;
-        let host = gateway.or(self.own_address).or_else(reached).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+        let host = self.own_address.or_else(reached).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         SocketAddr::new(IpAddr::to_canonical(&host.ip()), host.port())
     }
 }

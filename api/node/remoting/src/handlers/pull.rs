@@ -1,5 +1,6 @@
 //! Reads messages of a queue, after a wait if there are none.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -256,6 +257,13 @@ fn judge(asked: u64, found: &PulledPlaces) -> (Code, PullOffsets) {
     }
 }
 
+/// An orderly Go consumer sends a failed message back to the address of its store, whatever its route says, and may reach only its
+/// gateway. It reads that address as IPv4.
+fn gateway_of_go(client: &Client) -> Option<SocketAddr> {
+    let gateway = client.peer.gateway.as_deref().filter(|_| client.program().0 == "GO")?;
+    gateway.as_str().parse().ok().filter(SocketAddr::is_ipv4)
+}
+
 /// The messages in the form that clients read.
 async fn encode(
     handler: &Handler,
@@ -267,7 +275,7 @@ async fn encode(
     letters: &Letters,
 ) -> Vec<u8> {
     let key = QueueKey { topic: topic.id, number: queue };
-    let store_host = handler.store_host(client);
+    let store_host = gateway_of_go(client).unwrap_or_else(|| handler.store_host(client));
     let mut body = Vec::with_capacity(pulled.found.bytes() + pulled.records.len() * MESSAGE_BYTES);
     let mut text = String::new();
     for (place, bytes) in pulled.found.places.iter().zip(&pulled.records) {
