@@ -254,12 +254,14 @@ fn meets(
     // Producers and consumers make the same request for a route, so the refusal must fit both.
     let is_for_both = *action == Action::Publish && actions.contains(&Action::Subscribe);
     let action = if is_for_both { "subscribe or publish" } else { action.name() };
+    let is_for_other_sources =
+        |it: &Action| matches!(decided(it), Decision::NoRule) && user.has_allowing_rule(*it, target);
     match first {
         Decision::Admin => Ok(()),
         Decision::Disabled => {
             Err(errors::text!("user {name} may not {action} {target}: the user is disabled"))
         }
-        Decision::NoRule if actions.iter().any(|it| user.has_allowing_rule(*it, target)) => {
+        Decision::NoRule if actions.iter().any(is_for_other_sources) => {
             let hint = format!("The sources of its rule exclude the client's address, {source}");
             Err(errors::not_allowed(name, action, target).followed_by(&hint))
         }
@@ -375,6 +377,16 @@ mod tests {
             date_time: Some(date_time.into()),
         };
         Caller { credentials: authorization.map(claimed).unwrap_or_default(), ..Caller::default() }
+    }
+
+    #[test]
+    fn a_denial_of_another_action_is_not_blamed_on_the_sources() {
+        let mut user = catalog(&SecretsKey::of_bytes(&[7; 32])).users["shop"].clone();
+        let allow = Rule { actions: [Action::Subscribe].into(), ..user.rules[0].clone() };
+        user.rules = vec![allow.clone(), Rule { effect: Effect::Deny, ..allow }];
+        let demand = RequiredPermission::Topic("orders".into(), &[Action::Publish, Action::Subscribe]);
+        let refusal = meets(&user, &demand, "test", Ipv4Addr::LOCALHOST.into()).unwrap_err().to_string();
+        assert!(refusal.contains("may not") && !refusal.contains("sources"), "{refusal}");
     }
 
     #[test]
