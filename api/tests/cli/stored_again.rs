@@ -81,6 +81,16 @@ fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported()
     node.run("ledgermq topic create timers --type mixed --dedup-property order");
     assert_eq!(node.json("ledgermq topic import timers --from-file timers")["imported"], 2);
 
+    // A row with a timer key does not hold its value, so the next row is the first one, also if it comes twice.
+    let mut timer = row(in_an_hour);
+    timer["properties"] = json!({ "order": "7", "LEDGERMQ_TIMER_KEY": "k" });
+    node.write("keyed", [timer]);
+    node.run("head -n 1 rows > first; cat keyed first first > overlap");
+    node.run("ledgermq topic create keyed --type mixed --dedup-property order");
+    assert_eq!(node.json("ledgermq topic import keyed --from-file overlap")["repeats"], 1);
+    node.run("ledgermq send keyed --body later --property order=7");
+    assert_eq!(node.stored("keyed"), 1);
+
     // Rows that a user has written are repeats of each other.
     node.write("written", ["a", "b"].map(|body| json!({ "body": body, "order": "8" })));
     assert_eq!(node.json("ledgermq topic import order --from-file written")["repeats"], 1);

@@ -1,6 +1,7 @@
 //! Prepares the rows of an import for its topic. Each run of an import makes the same messages from them.
 
 use machine::hash::hash64;
+use wire::properties::TIMER_KEY;
 
 use super::Import;
 use crate::input::Row;
@@ -38,7 +39,10 @@ impl Import<'_> {
             Some(name) => record.properties.get(name),
             None => None,
         };
-        let Some(value) = value.filter(|_| record.origin != Origin::Written) else { return false };
+        // The broker ignores the value of a message with a timer key.
+        let has_key = record.spent_timer_key.is_some() || record.properties.contains_key(TIMER_KEY);
+        let counts = record.origin != Origin::Written && !(has_key && record.due.is_some());
+        let Some(value) = value.filter(|_| counts) else { return false };
         let Record {
             message_id,
             born_unix_ms,
