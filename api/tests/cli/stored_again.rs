@@ -85,7 +85,7 @@ fn exported_messages_that_share_the_value_of_a_dedup_property_are_all_imported()
     let mut timer = row(in_an_hour);
     timer["properties"] = json!({ "order": "7", "LEDGERMQ_TIMER_KEY": "k" });
     node.write("keyed", [timer]);
-    node.run("head -n 1 rows > first; cat keyed first first > overlap");
+    node.run("head -n 1 rows > first; (cat keyed; echo; cat first first) > overlap");
     node.run("ledgermq topic create keyed --type mixed --dedup-property order");
     assert_eq!(node.json("ledgermq topic import keyed --from-file overlap")["repeats"], 1);
     node.run("ledgermq send keyed --body later --property order=7");
