@@ -105,7 +105,7 @@ async fn clients_of_both_protocols_outlive_every_killed_node() {
 
 #[tokio::test]
 async fn a_go_consumer_is_told_to_send_failed_messages_back_through_its_gateway() {
-    let mut cluster = Cluster::start(false);
+    let cluster = Cluster::start(false);
     let gateway = cluster.gateway(&[]);
     (1..=3).for_each(|node| cluster.until_seen(node, &gateway));
     let port = gateway.port + BROKER;
