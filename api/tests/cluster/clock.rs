@@ -51,6 +51,8 @@ impl WallClock {
             ("FAKETIME_TIMESTAMP_FILE", clock.file.to_str().expect("UTF-8")),
             ("FAKETIME_NO_CACHE", "1"),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+            // Otherwise the allocator's threads spin in their timed waits.
+            ("FAKETIME_FORCE_MONOTONIC_FIX", "0"),
             ("NO_FAKE_STAT", "1"),
             ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "500"),
         ];

@@ -56,6 +56,8 @@ pub(crate) fn environment(
         // The library reads the file once a second. Reading it for every query of the time would be too slow.
         set("FAKETIME_CACHE_DURATION", "0".into());
         set("FAKETIME_DONT_FAKE_MONOTONIC", "1".into());
+        // Otherwise timed waits on the monotonic clock end at once, and the allocator's threads use whole cores.
+        set("FAKETIME_FORCE_MONOTONIC_FIX", "0".into());
         set("NO_FAKE_STAT", "1".into());
     }
     if !libraries.is_empty() {
