@@ -47,7 +47,7 @@ EVERY_COMMIT = [
     Step("upgrade", Lane.MAIN, f"{MAKE} upgrade-test", 1, needs=("build",), after=("test",)),
     tools("console", "scripts/install/console-tools.sh", 2),
     tools("released", "scripts/install/released-tools.sh", 1),
-    tools("clients", "python3 -B interop/run.py --prepare-only", 5),
+    tools("clients", "python3 -B interop/run.py --prepare-only", 10),
     tools("clients4", "python3 -B interop/rocketmq4.py --quick --prepare-only", 1),
     tools("machines", "python3 -B interop/machines/measure.py --prepare-only", 1),
     tools("readme", "python3 -B scripts/check/readme.py --prepare-only", 1),
