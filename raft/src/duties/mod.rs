@@ -28,7 +28,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use crate::duties::reclaim::turns::Turns;
 use crate::group::Group;
@@ -46,6 +46,8 @@ pub(crate) struct Duties {
     pub(crate) clocks: PeerClocks,
     /// Held during a pass of compaction: one pass at a time.
     compacting: Semaphore,
+    /// Changes whenever this node loses a peer.
+    lost_peers: watch::Sender<()>,
     /// How this node reads other clusters, and how far it is.
     pub(crate) mirrors: MirrorState,
     /// Which broker group frees a full disk next.
@@ -69,6 +71,7 @@ impl Duties {
         Duties {
             clocks: PeerClocks::default(),
             compacting: Semaphore::new(1),
+            lost_peers: watch::Sender::new(()),
             mirrors: MirrorState::default(),
             turns: Turns::default(),
             tuning: options.tuning.clone(),

@@ -56,6 +56,7 @@ pub(crate) fn start_group(duties: &Arc<Duties>, group: &Group) {
     } else {
         router.spawn(spread_barrier::keep_clearing(duties.clone(), group.clone()));
         router.spawn(keep_renewing(duties.clone(), group.clone()));
+        super::undelivered_leases::start(duties, group.clone());
         router.spawn(timer_release::keep_releasing(router.clone(), group.clone()));
         router.spawn(lite_idle::keep_expiring(duties.clone(), group.clone()));
         router.spawn(leftovers::keep_deleting(duties.clone(), group.clone()));

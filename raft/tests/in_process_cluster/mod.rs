@@ -14,5 +14,6 @@ mod sql;
 mod tls;
 mod traffic;
 mod type_change;
+mod undelivered;
 mod upgrade;
 mod voters;
