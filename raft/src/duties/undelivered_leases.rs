@@ -5,9 +5,9 @@
 //! arrived. So leases of the last moments are not renewed: a client with such a message has some time to acknowledge
 //! it, then the message is redelivered.
 //!
-//! The next leader with a quorum must do that, however late it comes and whichever process it is. So each replica doubts these
-//! leases from the loss of a peer on, and from its own start: it has not seen the losses before that. The doubt lasts until the
-//! replica has shortened the leases, or has heard another leader, which then acts on its own doubt.
+//! The next leader with a quorum must do that, however late it comes and whichever process it is. So each replica notes the latest
+//! leases when it loses a peer, and when it starts: it has not seen the losses before that. It keeps the note until it has shortened
+//! these leases, or has heard another leader, which has a note of its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +22,8 @@ use crate::routing::Router;
 /// Messages leased within this time before the failure may not have arrived.
 const UNDERWAY_MS: u64 = 5_000;
 /// Time for a client to acknowledge a message that did arrive.
-const SETTLE_MS: u64 = 20_000;
-/// How often a replica in doubt looks for a leader.
+const ACKNOWLEDGE_WITHIN_MS: u64 = 20_000;
+/// How often a replica with such leases looks for a leader.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Maximum time of one try to shorten the leases.
 const TRY_WITHIN: Duration = Duration::from_secs(5);
@@ -33,23 +33,23 @@ const ACTS_AFTER_LEADING: Duration = Duration::from_secs(30);
 
 impl Duties {
     /// Every node that loses a peer calls this.
-    pub(crate) fn doubt_leases(&self) {
+    pub(crate) fn note_lost_peer(&self) {
         self.lost_peers.send_replace(());
     }
 }
 
-/// Starts the task that settles the doubts of a replica of a broker group. It ends when the node stops.
+/// Starts the task that shortens the latest leases of a replica of a broker group. It ends when the node stops.
 pub(crate) fn start(duties: &Arc<Duties>, group: Group) {
     let (router, mut losses) = (duties.router.clone(), duties.lost_peers.subscribe());
-    let at_start = may_have_renewed_leases(&group).then(|| Doubt::begin(&group));
+    let at_start = may_have_renewed_leases(&group).then(|| LatestLeases::note(&group));
     duties.router.spawn(async move {
         let work = async {
-            if let Some(doubt) = at_start {
-                doubt.settle(&router, &group, || may_have_renewed_leases(&group)).await;
+            if let Some(leases) = at_start {
+                leases.until_shortened(&router, &group, || may_have_renewed_leases(&group)).await;
             }
             while losses.changed().await.is_ok() {
                 // A receive of the lost peer can still be on its way into the log.
-                Doubt::begin(&group).settle(&router, &group, || true).await;
+                LatestLeases::note(&group).until_shortened(&router, &group, || true).await;
             }
         };
         router.unless_stopped(work).await;
@@ -65,19 +65,19 @@ fn may_have_renewed_leases(group: &Group) -> bool {
 }
 
 /// The latest leases of a broker group may have no client.
-struct Doubt {
+struct LatestLeases {
     since: Instant,
     /// By log time, the clock of the leader that gave the leases. It stands still without a quorum.
     given_from_ms: u64,
 }
 
-impl Doubt {
-    fn begin(group: &Group) -> Doubt {
+impl LatestLeases {
+    fn note(group: &Group) -> LatestLeases {
         let given_from_ms = group.replica().log_time_ms().saturating_sub(UNDERWAY_MS);
-        Doubt { since: Instant::now(), given_from_ms }
+        LatestLeases { since: Instant::now(), given_from_ms }
     }
 
-    async fn settle(self, router: &Router, group: &Group, is_needed: impl Fn() -> bool) {
+    async fn until_shortened(self, router: &Router, group: &Group, is_needed: impl Fn() -> bool) {
         let (mut ticks, mut led_at) = (router.ticks(LOOK_EVERY), None);
         while ticks.next().await && !group.has_moved() && !router.is_retired(group.id) {
             let has_leader = router.hears_leader(group) && router.seems_led(group.id);
@@ -88,12 +88,12 @@ impl Doubt {
             if !has_leader {
                 continue;
             }
-            let is_settled = match led_at.is_some_and(|at| at.elapsed() < ACTS_AFTER_LEADING) {
+            let is_done = match led_at.is_some_and(|at| at.elapsed() < ACTS_AFTER_LEADING) {
                 true => !is_needed() || self.shorten(router, group).await,
                 // An earlier contact can be from the process that was lost.
                 false => group.contact.last().is_some_and(|heard| heard.at > self.since),
             };
-            if is_settled {
+            if is_done {
                 return;
             }
         }
@@ -101,7 +101,7 @@ impl Doubt {
 
     /// Returns whether the log has the command.
     async fn shorten(&self, router: &Router, group: &Group) -> bool {
-        let command = command::encode_shorten_leases(self.given_from_ms, SETTLE_MS);
+        let command = command::encode_shorten_leases(self.given_from_ms, ACKNOWLEDGE_WITHIN_MS);
         let result = router.submit_done(group.id, command, Instant::now() + TRY_WITHIN).await;
         result
             .inspect_err(|error| tracing::debug!(group = %group.id, %error, "cannot shorten leases yet"))

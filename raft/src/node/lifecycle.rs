@@ -167,7 +167,7 @@ impl Node {
                 PeerEvent::Lost(id) => {
                     tracing::warn!(node = %id, "connection to a peer lost");
                     self.rooms.router.presence.down(id, false);
-                    self.rooms.duties.doubt_leases();
+                    self.rooms.duties.note_lost_peer();
                 }
                 PeerEvent::Silent(id) => {
                     tracing::warn!(node = %id, "the machine of a peer does not answer");
