@@ -1,4 +1,4 @@
-//! Commits that wait in a node or in a client while their topic or their consumer group is replaced.
+//! Commits that wait in a node or in a client while their topic or their consumer group is replaced, or that a later commit overtakes.
 
 use machine::catalog::{StartFrom, TopicType};
 use testkit::{LOOK_EVERY, test_deadline};
@@ -11,6 +11,37 @@ async fn create_orders(server: &Server, client: &mut Older) {
     server.topic("orders", TopicType::Mixed, 1).await;
     client.sends("orders", "one", &[]).await.ok();
     client.sends("orders", "two", &[]).await.ok();
+}
+
+/// The Java client 4.4 pulls on one connection and commits on another, so its last pull can arrive after its last commit.
+#[tokio::test]
+async fn the_offset_of_a_late_pull_does_not_undo_a_commit_from_another_connection() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    let mut pulling = Older::connect(remoting.broker, "c").await;
+    let mut committing = Older::connect(remoting.broker, "c").await;
+    create_orders(&server, &mut pulling).await;
+    for (group, is_awaited) in [("one-way", false), ("awaited", true)] {
+        pulling.joins(group, "orders", "*").await.ok();
+        let place = [("consumerGroup", group), ("topic", "orders"), ("queueId", "0")];
+        let commit = [&place[..], &[("commitOffset", "2")]].concat();
+        let pull = [("queueOffset", "1"), ("maxMsgNums", "32"), ("sysFlag", "1"), ("commitOffset", "1")];
+        let pull = [&place[..], &pull].concat();
+
+        if is_awaited {
+            committing.call(code::COMMIT, &commit, b"").await.ok();
+        } else {
+            committing.tell(code::COMMIT, &commit, b"").await;
+            // With this answer, the node has read the commit.
+            committing.call(code::END, &place, b"").await.ok();
+        }
+        pulling.call(code::PULL, &pull, b"").await.ok();
+        assert_eq!(committing.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2", "{group}");
+
+        pulling.call(code::PULL, &pull, b"").await.ok();
+        let after_lookup = committing.call(code::COMMITTED, &place, b"").await.ok();
+        assert_eq!(after_lookup.field("offset"), "1", "{group}: a client that starts anew may go back");
+    }
 }
 
 #[tokio::test]

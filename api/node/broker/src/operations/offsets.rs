@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Consumer;
 use crate::access::permission;
-use crate::delivery::commits::{self, Key, Target};
+use crate::delivery::commits::{self, Key, Source, Target};
 use crate::{Broker, Caller, Fault, resolve};
 
 /// A queue whose offsets a caller may read. They come from the leader of its broker group.
@@ -233,13 +233,13 @@ impl<'a> Consumer<'a> {
 
     /// Notes a commit that is written in the background: see [`commits`]. Returns false if too many wait, or if this node
     /// does not know the topic.
-    pub fn commit_later(&self, queue: u32, offset: u64, at_once: bool) -> bool {
+    pub fn commit_later(&self, queue: u32, offset: u64, source: Source) -> bool {
         let broker = self.client.broker;
         let catalog = broker.node.catalog();
         let Some(topic) = catalog.topics.get(&self.topic) else { return false };
         let target = Target::of(topic, queue, catalog.consumers.get(&self.group));
-        let is_noted = broker.commits.note(self.key(queue), target, offset, at_once);
-        if at_once {
+        let is_noted = broker.commits.note(self.key(queue), target, offset, source);
+        if source == Source::OneWay {
             broker.commits.ask_for_check(&self.key(queue), catalog.feature_level);
         }
         is_noted

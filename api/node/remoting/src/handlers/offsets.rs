@@ -3,6 +3,7 @@
 //! To an old client every error about a committed offset means that there is none: it continues at the end of the queue. So while
 //! the offset is not known, it gets no answer, and asks again.
 
+use broker::delivery::commits::Source;
 use broker::limits::OFFSET_WAIT;
 use broker::operations::Consumer;
 use broker::operations::offsets::{
@@ -48,7 +49,7 @@ pub fn note(handler: &Handler, client: &Client, caller: &Caller, fields: &Fields
         return Ok(true);
     }
     let catalog = handler.broker.facts.catalog();
-    let commit = |offset| consumer.commit_later(queue, offset, true);
+    let commit = |offset| consumer.commit_later(queue, offset, Source::OneWay);
     // The first heartbeat, which creates the consumer group, may come later.
     Ok(catalog.consumers.contains_key(group)
         && client.skipped_runs.extend(key, catalog.topics.get(key.1), offset, commit))
@@ -81,7 +82,7 @@ pub async fn commit(
         return Err(Refusal::parameter(why));
     }
     // An earlier commit of the queue must not follow this one.
-    consumer.commit_later(queue, offset, false);
+    consumer.commit_later(queue, offset, Source::Awaited);
     consumer.commit(queue, offset, arrival, Instant::now() + OFFSET_WAIT).await?;
     Ok(Reply::done())
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::delivery::commits::Source;
 use broker::delivery::filter::{Expression, any_sql};
 use broker::operations::Consumer;
 use broker::operations::offsets::{MissingTopic, Queue};
@@ -30,7 +31,8 @@ use crate::server::client::Client;
 /// About the bytes that an answer has beside each record.
 const MESSAGE_BYTES: usize = 224;
 
-/// Notes the offset that a pull commits. This must run in the order of the connection, or that offset could replace a later commit.
+/// Notes the offset that a pull commits. This must run in the order of the connection, or that offset could replace a later commit
+/// that goes back.
 ///
 /// # Errors
 /// If the request is invalid or not allowed. [`pull`] then answers with that refusal.
@@ -49,7 +51,7 @@ pub fn note_commit(
         catalog.topics.get(&header.topic).is_some_and(|it| (header.queue as usize) < it.queues.len());
     if has_queue && offsets::is_current(handler, client, (&header.group, &header.topic, header.queue), offset)
     {
-        consumer.commit_later(header.queue, offset, false);
+        consumer.commit_later(header.queue, offset, Source::Pull);
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 //!
 //! On a new connection, the client's commit can be far before its pulls. Then they search the gap, a bounded piece each.
 
+use broker::delivery::commits::Source;
 use broker::delivery::filter::Expression;
 use broker::operations::Consumer;
 use broker::operations::offsets::Queue;
@@ -36,7 +37,7 @@ pub async fn begin(
         };
         client
             .skipped_runs
-            .note_search(&pull, found, |end| _ = consumer.commit_later(header.queue, end, true));
+            .note_search(&pull, found, |end| _ = consumer.commit_later(header.queue, end, Source::OneWay));
     }
     Some(pull)
 }
