@@ -84,7 +84,7 @@ def product_code(file: Path) -> str:
 
 
 def messages_without_a_permit() -> Iterator[str]:
-    """The table of RocketMQ 4 gives each of its rows an `Administrator`, and a protocol's start passes the node on."""
+    """The compiler keeps the node from protocols, but the start of `grpc` passes it on to the broker."""
     for protocol in ("grpc", "port", "remoting", "web", "web-port"):
         for file in sorted((ROOT / "api/node" / protocol / "src").rglob("*.rs")):
             if ".messages()" in product_code(file):

@@ -19,6 +19,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::AdminNode;
 use anyhow::Context;
 use broker::NodeFacts;
 use broker::access::authorizer::AccessControl;
@@ -81,18 +82,18 @@ pub async fn run(
     let stopping = CancellationToken::new();
     let traces = traces(&options)?;
     let ports = async {
-        let facts = NodeFacts::new(node.clone());
+        let (facts, admin) = (NodeFacts::new(node.clone()), AdminNode::new(node.clone()));
         let exporter = Exporter::new(facts.clone(), &options.cluster.name, &options.node_name());
         let shutdown = stopping.clone().cancelled_owned();
         let control = access.as_ref().map_or_else(Default::default, |access| access.control.clone());
         let http_options = HttpOptions { oidc, ..http_options(&options, control.clone())? };
         let edge_options = EdgeOptions { traces: traces.clone(), access: control, ..edge_options(&options)? };
-        let edge =
-            grpc::serve(node.clone(), edge_options, admin::services(logging::change_level), shutdown).await?;
+        let services = admin.clone().services(logging::change_level);
+        let edge = grpc::serve(node.clone(), edge_options, services, shutdown).await?;
         exporter.watch(&edge);
-        let remoting = serve_remoting(&options, &edge).await?;
+        let remoting = serve_remoting(&options, &edge, admin.clone()).await?;
         // The HTTP port opens last: probes and `local restart` take its answer as proof that the client ports listen.
-        let http = web::serve(facts, exporter, http_options).await?;
+        let http = web::serve(facts, admin, exporter, http_options).await?;
         anyhow::Ok((http, edge, remoting))
     };
     let (http, mut edge, remoting) = ports.await.map_err(|error| not_started(&error))?;
@@ -170,7 +171,11 @@ fn not_started(error: &anyhow::Error) -> Failure {
 }
 
 /// Serves clients of RocketMQ 4, if this is enabled.
-async fn serve_remoting(options: &Options, edge: &Edge) -> anyhow::Result<Option<Remoting>> {
+async fn serve_remoting(
+    options: &Options,
+    edge: &Edge,
+    admin: AdminNode,
+) -> anyhow::Result<Option<Remoting>> {
     let section = &options.remoting;
     let Some(state) = edge.state.upgrade().filter(|_| section.enabled) else { return Ok(None) };
     let remoting_options = RemotingOptions {
@@ -178,7 +183,7 @@ async fn serve_remoting(options: &Options, edge: &Edge) -> anyhow::Result<Option
         broker_bind: address("remoting.broker_bind", &section.broker_bind)?,
         broker_advertise: options.remoting_advertised(),
     };
-    let remoting = remoting::serve(state, remoting_options).await?;
+    let remoting = remoting::serve(state, admin, remoting_options).await?;
     tracing::info!(name_server = %remoting.name_server, broker = %remoting.broker, "listening for clients of RocketMQ 4");
     Ok(Some(remoting))
 }

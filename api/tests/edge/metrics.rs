@@ -79,7 +79,7 @@ async fn listen(server: &Server) -> HttpServer {
         cluster: "test".to_owned(),
         oidc: None,
     };
-    web::serve(facts, exporter, options).await.expect("it listens")
+    web::serve(facts, server.admin_node(), exporter, options).await.expect("it listens")
 }
 
 /// The content type and the text of the page.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use admin::AdminNode;
 use broker::connections::usage::LimitedResource;
 use broker::{EdgeOptions, TlsOptions};
 use grpc::Edge;
@@ -127,12 +128,16 @@ impl Server {
         let edge = grpc::serve(
             node.clone(),
             options,
-            admin::services(|_| Err("this process has not installed a log".into())),
+            AdminNode::new(node.clone()).services(|_| Err("this process has not installed a log".into())),
             shutdown,
         )
         .await
         .expect("the edge starts");
         Server { node, address: edge.address, data, edge: Some(edge), stop: Some(stop) }
+    }
+
+    pub fn admin_node(&self) -> AdminNode {
+        AdminNode::new(self.node.clone())
     }
 
     pub async fn client(&self, id: &str) -> Client {

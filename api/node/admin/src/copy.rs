@@ -13,7 +13,7 @@ use machine::limits::BROKER_GROUPS_MAX;
 use proto::admin::copy_request::{Begin, Frames, Step};
 use proto::admin::copy_response::{Cut, Data, End, File, Part, Snapshot, Stretch};
 use proto::admin::{CopyMark, CopyRequest, CopyResponse};
-use raft::node::{CopyError, LogRange, ReplicaCopy};
+use raft::node::{CopyError, LogRange, Node, ReplicaCopy};
 use sha2::{Digest, Sha256};
 use store::commit_log::EntryId;
 use tokio::sync::mpsc;
@@ -31,13 +31,14 @@ type Sender = mpsc::Sender<Result<CopyResponse, Status>>;
 /// Answers the steps of a copy in order. It stops when the caller loses the permission.
 pub(super) fn answer(
     broker: Arc<Broker>,
+    node: Node,
     admitted: Admitted,
     caller: Caller,
     mut steps: Streaming<CopyRequest>,
 ) -> Answers {
     let (sender, receiver) = mpsc::channel(COPY_PARTS_IN_FLIGHT_MAX);
     tokio::spawn(async move {
-        let permit = broker.administrator(admitted);
+        let permit = broker.administrator(admitted, &node);
         let worked = tokio::select! {
             worked = work(&permit, &mut steps, &sender) => worked,
             // The client disconnected.

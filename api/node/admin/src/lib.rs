@@ -32,10 +32,14 @@ mod traffic;
 mod usage;
 mod users;
 
+use std::sync::Arc;
+
+use broker::Broker;
 use grpc::limits::OUTBOUND_MESSAGE_BYTES_MAX;
 use grpc::server::{MakeServices, MoreServices};
 use proto::admin::admin_server::AdminServer;
 use proto::v2;
+use raft::node::Node;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
@@ -43,19 +47,34 @@ use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
 use crate::rocketmq::{ChangeLevel, RocketmqAdmin};
 
 pub use service::AdminService;
-pub use users::{check_rules, confirm_users};
 
-/// The two admin services of the client port: LedgerMQ's own and RocketMQ's.
-pub fn services(change_level: ChangeLevel) -> MakeServices {
-    Box::new(move |broker| {
-        let ours = AdminServer::new(AdminService::new(broker.clone()))
-            .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX);
-        let public = v2::admin_server::AdminServer::new(RocketmqAdmin::new(broker, change_level))
-            .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(OUTBOUND_MESSAGE_BYTES_MAX);
-        let names = vec![name_of(&ours), name_of(&public)];
-        MoreServices { routes: Routes::new(ours).add_service(public), names }
-    })
+/// The node, for the admin services alone. A protocol gets this in place of the node, so each of its admin calls is checked.
+#[derive(Clone)]
+pub struct AdminNode(Node);
+
+impl AdminNode {
+    /// Wraps this node.
+    pub fn new(node: Node) -> AdminNode {
+        AdminNode(node)
+    }
+
+    /// LedgerMQ's admin service, with the broker of this node.
+    pub fn service(&self, broker: Arc<Broker>) -> AdminService {
+        AdminService::new(broker, self.0.clone())
+    }
+
+    /// The two admin services of the client port: LedgerMQ's own and RocketMQ's.
+    pub fn services(self, change_level: ChangeLevel) -> MakeServices {
+        Box::new(move |broker| {
+            let ours = AdminServer::new(self.service(broker.clone()))
+                .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX);
+            let public = v2::admin_server::AdminServer::new(RocketmqAdmin::new(broker, self.0, change_level))
+                .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(OUTBOUND_MESSAGE_BYTES_MAX);
+            let names = vec![name_of(&ours), name_of(&public)];
+            MoreServices { routes: Routes::new(ours).add_service(public), names }
+        })
+    }
 }
 
 fn name_of<S: NamedService>(_service: &S) -> &'static str {

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use broker::access::permission::RequiredPermission::{self, Admin, Cluster, Listing, MoveLeaders};
 use broker::access::permission::{group, topic};
-use broker::{Broker, Caller, Fault};
+use broker::{Administrator, Broker, Caller, Fault};
 use grpc::convert::status::ToStatus;
 use machine::access::Action::{Create, Delete, Get, Subscribe, Update};
 use machine::request::Handling;
 use proto::admin as api;
+use raft::node::Node;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 use wire::old_names;
@@ -28,12 +29,22 @@ const BY_PERMIT: [RequiredPermission<'static>; 0] = [];
 #[derive(Clone)]
 pub struct AdminService {
     broker: Arc<Broker>,
+    node: Node,
 }
 
 impl AdminService {
-    /// The service of this node.
-    pub fn new(broker: Arc<Broker>) -> AdminService {
-        AdminService { broker }
+    pub(crate) fn new(broker: Arc<Broker>, node: Node) -> AdminService {
+        AdminService { broker, node }
+    }
+
+    /// The permit for a caller with these permissions.
+    pub(crate) fn permit(
+        &self,
+        caller: &Caller,
+        needs: &[RequiredPermission<'_>],
+    ) -> Result<Administrator<'_>, Status> {
+        let admitted = self.broker.admit_request(caller, needs).map_err(|fault| fault.grpc())?;
+        Ok(self.broker.administrator(admitted, &self.node))
     }
 }
 
@@ -60,8 +71,8 @@ macro_rules! methods {
                 // Permissions are checked for the names in the request. With a namespace, it could reach another topic.
                 caller.namespace.clear();
                 let ($caller, $deadline) = (&caller, deadline(&caller));
-                let admitted = self.broker.admit_request($caller, &Vec::from_iter($needs)).map_err(|fault| fault.grpc())?;
-                let $broker = &self.broker.administrator(admitted);
+                let permit = self.permit($caller, &Vec::from_iter($needs))?;
+                let $broker = &permit;
                 let mut answer = $answer.map_err(|fault: Fault| fault.grpc())?;
                 old_names::fill(&mut answer);
                 let response = Response::new(answer);
@@ -74,7 +85,7 @@ macro_rules! methods {
             async fn copy_replica(&self, request: Request<Streaming<api::CopyRequest>>) -> Result<Response<copy::Answers>, Status> {
                 let (caller, steps) = grpc::caller::split(request);
                 let admitted = self.broker.admit_request(&caller, &[Admin]).map_err(|fault| fault.grpc())?;
-                Ok(Response::new(copy::answer(self.broker.clone(), admitted, caller, steps)))
+                Ok(Response::new(copy::answer(self.broker.clone(), self.node.clone(), admitted, caller, steps)))
             }
         }
     };

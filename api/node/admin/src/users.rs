@@ -18,6 +18,8 @@ use proto::admin::{
 };
 use tokio::time::Instant;
 
+use crate::AdminService;
+
 /// The client address of an access test that specifies none.
 const HERE: &str = "127.0.0.1";
 
@@ -103,31 +105,31 @@ pub(super) fn list(
     Ok(ListUsersResponse { users })
 }
 
-/// Waits until this node knows all earlier changes of users. A change that depends on the present rules must do that first.
-///
-/// # Errors
-/// If no quorum confirms the catalog, or the caller is no longer an administrator.
-pub async fn confirm_users(
-    broker: &Administrator<'_>,
-    caller: &Caller,
-    deadline: Instant,
-) -> Result<(), tonic::Status> {
-    confirm_admin(broker, caller, deadline).await.map_err(|fault| fault.grpc())
-}
+impl AdminService {
+    /// Waits until this node knows all earlier changes of users. A change that depends on the present rules must do that first.
+    ///
+    /// # Errors
+    /// If no quorum confirms the catalog, or the caller is no longer an administrator.
+    pub async fn confirm_users(&self, caller: &Caller, deadline: Instant) -> Result<(), tonic::Status> {
+        let broker = self.permit(caller, &[RequiredPermission::Admin])?;
+        confirm_admin(&broker, caller, deadline).await.map_err(|fault| fault.grpc())
+    }
 
-/// Checks rules that a request sets one by one. No change is undone, so a refusal must come before the first change.
-///
-/// # Errors
-/// If the caller is no longer an administrator, the user is missing, a rule is invalid, or the user has no room for all rules.
-pub async fn check_rules(
-    broker: &Administrator<'_>,
-    caller: &Caller,
-    user: &str,
-    rules: &[AccessRule],
-    deadline: Instant,
-) -> Result<(), tonic::Status> {
-    let confirmed = confirm_admin(broker, caller, deadline).await;
-    confirmed.and_then(|()| rules_fit(broker, user, rules)).map_err(|fault| fault.grpc())
+    /// Checks rules that a request sets one by one. No change is undone, so a refusal must come before the first change.
+    ///
+    /// # Errors
+    /// If the caller is no longer an administrator, the user is missing, a rule is invalid, or the user has no room for all rules.
+    pub async fn check_rules(
+        &self,
+        caller: &Caller,
+        user: &str,
+        rules: &[AccessRule],
+        deadline: Instant,
+    ) -> Result<(), tonic::Status> {
+        let broker = self.permit(caller, &[RequiredPermission::Admin])?;
+        let confirmed = confirm_admin(&broker, caller, deadline).await;
+        confirmed.and_then(|()| rules_fit(&broker, user, rules)).map_err(|fault| fault.grpc())
+    }
 }
 
 /// Checks that the user exists, and has room for these rules, and that each rule is valid.

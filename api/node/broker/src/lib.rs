@@ -37,5 +37,6 @@ pub use caller::Caller;
 pub use facts::NodeFacts;
 pub use fault::Fault;
 pub use operations::administrator::{Administrator, Admitted};
+pub use operations::inspector::Inspector;
 pub use options::{EdgeOptions, TlsOptions};
 pub use state::Broker;

@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use admin::AdminNode;
 use broker::Broker;
 use broker::connections::gateways::BrokerPorts;
 use futures::future::BoxFuture;
@@ -64,12 +65,17 @@ pub struct Remoting {
 #[inline(never)]
 pub fn serve(
     broker: Arc<Broker>,
+    admin: AdminNode,
     options: RemotingOptions,
 ) -> BoxFuture<'static, Result<Remoting, EdgeError>> {
-    Box::pin(start(broker, options))
+    Box::pin(start(broker, admin, options))
 }
 
-async fn start(broker: Arc<Broker>, options: RemotingOptions) -> Result<Remoting, EdgeError> {
+async fn start(
+    broker: Arc<Broker>,
+    admin: AdminNode,
+    options: RemotingOptions,
+) -> Result<Remoting, EdgeError> {
     let tls = Arc::new(PortTls::read(&broker.options.tls)?);
     let acceptor = tls.acceptor(&[])?;
     let (names_listener, name_server) = listen(options.name_server_bind)?;
@@ -84,7 +90,7 @@ async fn start(broker: Arc<Broker>, options: RemotingOptions) -> Result<Remoting
     let bound = address.port();
     let port = advertised.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
     broker.gateways.set_broker_ports(BrokerPorts { bound, advertised: port.unwrap_or(bound) });
-    let handler = Arc::new(Handler::new(broker.clone(), advertised));
+    let handler = Arc::new(Handler::new(broker.clone(), admin.service(broker.clone()), advertised));
     let clients: Weak<Handler> = Arc::downgrade(&handler);
     broker.clients.protocols.add(clients);
     tokio::spawn(tls.keep_fresh(broker.stopping.clone()));

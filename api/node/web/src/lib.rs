@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::AdminNode;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -52,6 +53,7 @@ pub struct HttpOptions {
 /// Starts the HTTP port.
 pub fn serve(
     node: NodeFacts,
+    admin: AdminNode,
     exporter: Arc<Exporter>,
     options: HttpOptions,
 ) -> BoxFuture<'static, anyhow::Result<HttpServer>> {
@@ -62,7 +64,7 @@ pub fn serve(
     let closing = CancellationToken::new();
     let provider = oidc.clone().map(|oidc| oidc as Arc<dyn IdentityProvider>);
     let admission = Admission::new(exporter.edge.clone(), trusts_all, provider);
-    let calls = Api::new(admission.clone(), oidc, closing.clone()).routes();
+    let calls = Api::new(admission.clone(), admin, oidc, closing.clone()).routes();
     let metrics = Router::new().route("/metrics", get(metrics::answer).with_state(exporter)).layer(guard);
     let pages = Router::new()
         .route("/healthz", get(|| async { "ok\n" }))

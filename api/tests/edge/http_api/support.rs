@@ -62,7 +62,7 @@ impl Port {
             cluster: "test".to_owned(),
             oidc: None,
         };
-        Port { http: web::serve(facts, exporter, options).await.expect("it listens") }
+        Port { http: web::serve(facts, server.admin_node(), exporter, options).await.expect("it listens") }
     }
 
     pub fn address(&self) -> SocketAddr {

@@ -57,7 +57,7 @@ pub async fn serve(server: &Server) -> Remoting {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let options =
         RemotingOptions { name_server_bind: any, broker_bind: any, broker_advertise: String::new() };
-    remoting::serve(edge, options).await.expect("the ports are free")
+    remoting::serve(edge, server.admin_node(), options).await.expect("the ports are free")
 }
 
 /// An answer, or a request of the broker.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use admin::AdminService;
 use futures::FutureExt;
 use machine::catalog::TopicType;
 use proto::admin::admin_client::AdminClient;
@@ -194,7 +193,7 @@ async fn a_copy_is_marked_although_its_call_is_dropped_after_the_publish() {
     let mut client = Older::connect(remoting.broker, "c").await;
     client.joins("g", "orders", "*").await.ok();
     client.sends("%RETRY%g", "creates the topic", &[]).await.ok();
-    let service = AdminService::new(server.edge.as_ref().unwrap().state.upgrade().unwrap());
+    let service = server.admin_node().service(server.edge.as_ref().unwrap().state.upgrade().unwrap());
     let open = async || {
         let list = ListDeadLettersRequest { group: "g".into(), ..Default::default() };
         service.list_dead_letters(Request::new(list)).await.unwrap().into_inner().dead_letters

@@ -23,6 +23,7 @@ use machine::request::Rejection;
 use proto::admin::MessagePlace;
 use proto::v2::admin_server::Admin;
 use proto::v2::{self, Resource, Status, VerifyMessageRequest};
+use raft::node::Node;
 use tokio::time::Instant;
 use tonic::{Request, Response};
 
@@ -30,6 +31,7 @@ use tonic::{Request, Response};
 #[derive(Clone)]
 pub struct RocketmqAdmin {
     broker: Arc<Broker>,
+    node: Node,
     change_level: ChangeLevel,
 }
 
@@ -38,8 +40,8 @@ pub type ChangeLevel = fn(&str) -> Result<(), String>;
 
 impl RocketmqAdmin {
     /// The service of this node.
-    pub fn new(broker: Arc<Broker>, change_level: ChangeLevel) -> RocketmqAdmin {
-        RocketmqAdmin { broker, change_level }
+    pub(crate) fn new(broker: Arc<Broker>, node: Node, change_level: ChangeLevel) -> RocketmqAdmin {
+        RocketmqAdmin { broker, node, change_level }
     }
 }
 
@@ -109,7 +111,7 @@ macro_rules! methods {
                 let admitted = self.broker.admit_request($caller, &$needs);
                 let answered = match admitted {
                     Ok(admitted) => {
-                        let permit = self.broker.administrator(admitted);
+                        let permit = self.broker.administrator(admitted, &self.node);
                         let $call = &Call::new(&permit, $caller);
                         $answer
                     }

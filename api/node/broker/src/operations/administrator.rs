@@ -1,5 +1,5 @@
-//! The permit for admin requests. They are too many for an operation each, so this permit gives the whole node. A table of the
-//! protocol names the permissions of each request, and the answer must keep to the topics and consumer groups of its row.
+//! The permit of the admin services. Their requests are too many for an operation each, so this permit has the whole node. A table
+//! of each service names the permissions of its requests.
 
 use std::ops::Deref;
 
@@ -7,23 +7,23 @@ use machine::access::{Action, Target};
 use raft::node::Node;
 
 use crate::access::permission::RequiredPermission;
-use crate::{Broker, Caller, Fault};
+use crate::{Broker, Caller, Fault, Inspector};
 
 /// Proof that a request has passed its check. It borrows nothing, so it can move into the task that answers the request.
 pub struct Admitted(());
 
 /// The broker and its node, for a request that was [`Admitted`]. The caller's user need not have the role of an administrator.
 pub struct Administrator<'a> {
-    broker: &'a Broker,
+    inspector: Inspector<'a>,
     /// The cluster.
     pub node: &'a Node,
 }
 
-impl Deref for Administrator<'_> {
-    type Target = Broker;
+impl<'a> Deref for Administrator<'a> {
+    type Target = Inspector<'a>;
 
-    fn deref(&self) -> &Broker {
-        self.broker
+    fn deref(&self) -> &Inspector<'a> {
+        &self.inspector
     }
 }
 
@@ -67,8 +67,9 @@ impl Broker {
         needs.map(|_| admitted)
     }
 
-    /// The permit of a request that has passed its check.
-    pub fn administrator(&self, _proof: Admitted) -> Administrator<'_> {
-        Administrator { broker: self, node: &self.node }
+    /// The permit of a request that has passed its check. The broker must never hand out its own node: then only the admin
+    /// services can make this permit, because the binary gives them the node, and no protocol can.
+    pub fn administrator<'a>(&'a self, proof: Admitted, node: &'a Node) -> Administrator<'a> {
+        Administrator { inspector: self.inspector(proof), node }
     }
 }

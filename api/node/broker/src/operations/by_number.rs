@@ -22,7 +22,7 @@ use crate::access::waiting::{InTopic, half_message};
 use crate::message::id::index_hash;
 use crate::quota::Load;
 use crate::traces::calls;
-use crate::{Administrator, Broker, Caller, Fault, check, resolve};
+use crate::{Broker, Caller, Fault, check, resolve};
 
 impl Broker {
     /// The message at an offset, with the name of its topic. `None` if there is none.
@@ -111,7 +111,7 @@ impl Broker {
         Ok(topic.queues.get(queue.number as usize).map(|group| (topic.name.clone(), *group)))
     }
 
-    async fn first_from(
+    pub(super) async fn first_from(
         &self,
         (group, queue): (RaftGroupId, QueueKey),
         offset: u64,
@@ -121,18 +121,6 @@ impl Broker {
             Pull { queue, group, offset, max: 1, filter: Filter::All, from_replica: false, max_bytes: None };
         let pulled = self.node.messages().pull(pull, Instant::now(), deadline).await?;
         Ok(pulled.found.places.into_iter().zip(pulled.records).next())
-    }
-}
-
-impl Administrator<'_> {
-    /// The offset and the time of the first message at this offset or later, for reports.
-    pub async fn place_from(
-        &self,
-        queue: (RaftGroupId, QueueKey),
-        offset: u64,
-        deadline: Instant,
-    ) -> Result<Option<MessagePlace>, Fault> {
-        Ok(self.first_from(queue, offset, deadline).await?.map(|(place, _)| place))
     }
 }
 

@@ -3,12 +3,14 @@
 //! An operation is a method of a *permit*: [`Client`], [`Producer`], [`Consumer`] or [`offsets::Queue`]. Only the broker makes a
 //! permit, after it has checked the caller's permissions, and the permit is for the names that were checked. So a protocol cannot
 //! forget a check: without one it has nothing to call. Requests that name a message only by a number are in [`by_number`].
-//! Admin requests get an [`Administrator`](crate::Administrator).
+//! The requests of tools get an [`Inspector`](crate::Inspector), or are in [`tools`]. Only the admin services get an
+//! [`Administrator`](crate::Administrator).
 
 mod acknowledging;
 pub(crate) mod administrator;
 pub mod by_number;
 pub mod group_member;
+pub(crate) mod inspector;
 pub mod leases;
 pub mod letter_copies;
 mod letter_marks;
@@ -22,6 +24,7 @@ mod repair;
 pub mod send;
 mod sessions;
 mod timer_keys;
+pub mod tools;
 mod waiting;
 
 use std::borrow::Cow;

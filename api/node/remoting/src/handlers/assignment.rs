@@ -3,8 +3,7 @@
 use std::ops::Range;
 
 use broker::names::RETRIES;
-use broker::{Administrator, Caller, Fault, check, resolve};
-use machine::settings::GroupChange;
+use broker::{Broker, Caller, check, resolve};
 use serde_json::json;
 
 use super::Handler;
@@ -65,7 +64,7 @@ pub async fn assign(
 ///
 /// # Errors
 /// If the mode is unknown, or the consumer group is missing and may not be created.
-pub async fn set_mode(broker: &Administrator<'_>, caller: &Caller, body: &[u8]) -> Result<Reply, Refusal> {
+pub async fn set_mode(broker: &Broker, caller: &Caller, body: &[u8]) -> Result<Reply, Refusal> {
     let ModeRequest { topic, consumer_group: group, mode } = consumers::read(body)?;
     check::name::topic(&topic)?;
     let pops = match mode.as_str() {
@@ -78,8 +77,7 @@ pub async fn set_mode(broker: &Administrator<'_>, caller: &Caller, body: &[u8]) 
     };
     let deadline = caller.deadline();
     resolve::consumer(broker, caller, &group, false, deadline).await?;
-    let change = GroupChange { pop: Some((topic, pops)), ..GroupChange::default() };
-    broker.node.topics().update_group(&group, change, deadline).await.map_err(Fault::from)?;
+    broker.set_pops(caller, &group, (topic, pops), deadline).await?;
     Ok(Reply::done())
 }
 

@@ -35,6 +35,7 @@ mod view;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use admin::AdminService;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::connections::answers::AnswerKind;
@@ -80,6 +81,8 @@ const BY_MESSAGE_ID_UNSIGNED_MAX: i32 = 399;
 pub struct Handler {
     /// The broker behind all protocols.
     pub broker: Arc<Broker>,
+    /// It checks the permissions of each call.
+    admin: AdminService,
     /// `host:port` that clients connect to.
     pub address: String,
     /// The same, if it is an address of this node alone.
@@ -100,12 +103,13 @@ pub struct Handler {
 
 impl Handler {
     /// A broker that no client knows yet. `address`: `host:port` that clients connect to.
-    pub fn new(broker: Arc<Broker>, address: String) -> Handler {
+    pub fn new(broker: Arc<Broker>, admin: AdminService, address: String) -> Handler {
         let own_address = address.parse().ok().filter(|own: &SocketAddr| !own.ip().is_unspecified());
         Handler {
             locks: Locks::new(broker.usage.clone()),
             heard: Heard::default(),
             broker,
+            admin,
             address,
             own_address,
             brokers: Brokers::default(),

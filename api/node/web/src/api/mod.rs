@@ -14,7 +14,7 @@ mod transcode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::AdminService;
+use admin::AdminNode;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{ConnectInfo, Query, RawPathParams, Request, State};
@@ -59,6 +59,7 @@ const WRONG_LOGIN_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub struct Api {
     admission: Admission,
+    admin: AdminNode,
     shared: Arc<Shared>,
     oidc: Option<Arc<Oidc>>,
     closing: CancellationToken,
@@ -66,8 +67,13 @@ pub struct Api {
 
 impl Api {
     /// The calls behind this admission. Their streams end with `closing`.
-    pub fn new(admission: Admission, oidc: Option<Arc<Oidc>>, closing: CancellationToken) -> Api {
-        Api { admission, shared: Arc::default(), oidc, closing }
+    pub fn new(
+        admission: Admission,
+        admin: AdminNode,
+        oidc: Option<Arc<Oidc>>,
+        closing: CancellationToken,
+    ) -> Api {
+        Api { admission, admin, shared: Arc::default(), oidc, closing }
     }
 
     fn edge(&self) -> Result<Arc<Broker>, ApiError> {
@@ -173,7 +179,7 @@ async fn body_of(
 /// Calls a method, and returns the encoded answer.
 async fn done(api: &Api, name: &str, asking: Asking, encoded: Bytes) -> Result<Vec<u8>, ApiError> {
     let call = CALLS.iter().find(|call| call.method == name).expect("a call of ours");
-    let service = AdminService::new(api.edge()?);
+    let service = api.admin.service(api.edge()?);
     (call.perform)(service, asking, encoded).await.map_err(ApiError::from)
 }
 

@@ -54,7 +54,7 @@ pub async fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the version of the accounts. It is that of the whole catalog.
 pub fn version(call: &Call<'_>) -> Result<Reply, Refusal> {
     let broker = call.broker();
-    let version = data_version(&broker.node.catalog());
+    let version = data_version(&broker.facts.catalog());
     Ok(Reply::with([
         ("allAclFileVersion", json!({ "users": version }).to_string()),
         ("brokerAddr", call.handler.address.clone()),
@@ -149,7 +149,7 @@ fn plan(name: &str, rules: &[AccessRule], changes: &[Part]) -> Result<Vec<Step>,
 async fn set_user(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
     let secret = optional(call, "secretKey");
     let admin = optional(call, "admin") == "true";
-    if call.broker().node.catalog().users.contains_key(name) {
+    if call.broker().facts.catalog().users.contains_key(name) {
         let (name, secret) = (name.to_owned(), secret.to_owned());
         let change = UpdateUserRequest { name, secret, admin: Some(admin), ..Default::default() };
         call.service().update_user(call.request(change)).await?;

@@ -46,7 +46,7 @@ fn listed(cluster: &str, living: &[String], nodes: &[(String, String)]) -> Value
 pub fn configuration(call: &Call<'_>) -> Result<Reply, Refusal> {
     let broker = call.broker();
     let options = &broker.options;
-    let kept = broker.node.reports().retention().keep;
+    let kept = broker.facts.retention().keep;
     let properties = [
         ("aclEnable", broker.access.authorizer.is_closed().to_string()),
         ("autoCreateSubscriptionGroup", options.auto_create_groups.to_string()),

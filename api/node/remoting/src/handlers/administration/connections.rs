@@ -130,7 +130,7 @@ pub async fn consumers(call: &Call<'_>) -> Result<Reply, Refusal> {
                 }),
             );
         }
-        let start = broker.node.catalog().consumers.get(name).map(|group| group.start);
+        let start = broker.facts.catalog().consumers.get(name).map(|group| group.start);
         manner = newer_manner(start);
     }
     if connections.is_empty() {

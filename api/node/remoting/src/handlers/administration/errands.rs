@@ -89,7 +89,7 @@ pub(super) async fn run(handler: &Handler, errand: Errand) -> Outcome {
 
 /// Runs an errand on the first node that the client is connected to, this one first.
 async fn send(call: &Call<'_>, errand: Errand) -> Outcome {
-    let own = call.broker().node.id();
+    let own = call.broker().facts.id();
     let nodes = call.broker().live_nodes();
     let others = nodes.iter().map(|node| node.id).filter(|id| *id != own);
     // The other node waits for the client, and then still has to answer.

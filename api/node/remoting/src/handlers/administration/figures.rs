@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use broker::meters::traffic::Sample;
-use machine::query::By;
 use raft::clock;
-use raft::node::MessageQuery;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -68,7 +66,7 @@ pub async fn of_node(call: &Call<'_>) -> Result<Reply, Refusal> {
     let broker = call.broker();
     let [got, delivered] = totals(broker);
     let midnights = call.handler.administration.days.midnights();
-    let disk = broker.node.reports().disk();
+    let disk = broker.facts.disk();
     let used = disk.total_bytes.saturating_sub(disk.free_bytes) as f64 / disk.total_bytes.max(1) as f64;
     let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
     let history = broker.traffic.history(0);
@@ -162,21 +160,11 @@ async fn oldest_ms(call: &Call<'_>) -> Option<u64> {
     let broker = call.broker();
     let mut oldest_ms: Option<u64> = None;
     let until = call.deadline - call.deadline.saturating_duration_since(Instant::now()) / 2;
-    for topic in broker.node.catalog().topics.values() {
+    for topic in broker.facts.catalog().topics.values() {
         if Instant::now() >= until {
             return None;
         }
-        let query = MessageQuery {
-            topic: topic.clone(),
-            by: By::Time(0, u64::MAX),
-            after: None,
-            limit: 1,
-            from_replica: true,
-        };
-        // Some broker groups may have no replica here.
-        let Ok(page) = broker.node.search().messages(query, call.deadline).await else { continue };
-        let first = page.messages.iter().find(|found| found.place.wait.is_none());
-        oldest_ms = oldest_ms.into_iter().chain(first.map(|found| found.place.stored_ms)).min();
+        oldest_ms = oldest_ms.into_iter().chain(broker.oldest_ms(topic, call.deadline).await).min();
     }
     oldest_ms
 }

@@ -98,7 +98,7 @@ impl GroupConfig {
 /// Answers with the settings of all consumer groups.
 pub fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
     let access = &call.broker().access;
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let may = |group: &&ConsumerGroup| access.may(call.caller, Action::List, Target::group(&group.name));
     let groups = catalog.consumers.values().filter(may);
     let table: BTreeMap<&str, GroupConfig> =
@@ -110,7 +110,7 @@ pub fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the settings of a consumer group.
 pub fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("group")?;
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let group = catalog.consumers.get(name).ok_or_else(|| missing(name))?;
     Ok(Reply::body(fastjson::json(&GroupConfig::of(group)).into_bytes()))
 }
@@ -165,7 +165,7 @@ async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
         .map_err(|_| Refusal::parameter(format!("retryMaxTimes is {}", asked.retry_max_times)))?
         .max(1);
     let (service, name, retry) = (call.service(), asked.group_name, asked.group_retry_policy.asked()?);
-    let is_fifo = call.broker().node.catalog().consumers.get(&name).map(|group| group.fifo);
+    let is_fifo = call.broker().facts.catalog().consumers.get(&name).map(|group| group.fifo);
     match is_fifo {
         // The tools send `false` if the user said nothing, so only `true` asks for a change.
         Some(false) if asked.consume_message_orderly => {
@@ -207,7 +207,7 @@ async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
 /// Deletes a consumer group. The tools ask for it several times, so it may be gone.
 pub async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
     let request = DeleteGroupRequest { name: call.text("groupName")?.to_owned() };
-    if !call.broker().node.catalog().consumers.contains_key(&request.name) {
+    if !call.broker().facts.catalog().consumers.contains_key(&request.name) {
         return Ok(Reply::done());
     }
     call.service().delete_group(call.request(request)).await?;

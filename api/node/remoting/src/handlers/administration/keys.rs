@@ -37,6 +37,6 @@ fn order(call: &Call<'_>) -> Result<String, Refusal> {
     Ok(format!(
         "{}:{}",
         broker.options.cluster,
-        known(&broker.node.catalog(), call.text("key")?)?.queues.len()
+        known(&broker.facts.catalog(), call.text("key")?)?.queues.len()
     ))
 }

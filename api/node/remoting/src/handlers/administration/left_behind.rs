@@ -13,7 +13,7 @@ use crate::commands::{Refusal, Reply};
 
 /// Answers with everything that some topics have beside the messages in their queues. Commas separate their names.
 pub async fn of_topics(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let asked = |name: &str| SourceQueues {
         topic: name.to_owned(),
         id: catalog.topics.get(name).map_or(0, |topic| topic.id.0),

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use broker::message::id::by_id;
-use broker::{Fault, resolve};
 use bytes::Bytes;
 use machine::catalog::Topic;
 use machine::hash::hash64;
@@ -24,7 +23,7 @@ use crate::message::stored::{self, Place};
 /// Answers with the messages that have a key, or a message id. A key that no message has may be an id.
 pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name, key) = (call.broker(), call.text("topic")?, call.text("key")?);
-    let topic = resolve::known_topic(broker.node, name, call.deadline).await?;
+    let topic = broker.facts.known_topic(name, call.deadline).await?;
     let by_key = (call.fields.get(BY_MESSAGE_ID) != Some("true"))
         .then(|| By::Key { hash: hash64(key.as_bytes()), key: key.to_owned() });
     let none = || Err(Refusal::Error(Code::QueryNotFound, format!("topic {name} has no message {key}")));
@@ -63,7 +62,7 @@ async fn found(call: &Call<'_>, topic: &Topic, by: By, is_cut: &mut bool) -> Res
     loop {
         let query =
             MessageQuery { topic: topic.clone(), by: by.clone(), after, limit: max, from_replica: false };
-        let page = call.broker().node.search().messages(query, call.deadline).await.map_err(Fault::from)?;
+        let page = call.broker().search(call.caller, query, call.deadline).await?;
         // Others are not in their queue yet.
         let visible = page.messages.iter().filter(|found| found.place.wait.is_none());
         for found in visible.filter(|found| in_time(found.place.stored_ms)) {

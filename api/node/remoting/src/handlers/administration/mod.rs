@@ -29,7 +29,7 @@ pub mod topics;
 pub mod users;
 
 use admin::AdminService;
-use broker::{Administrator, Admitted, Caller};
+use broker::{Admitted, Caller, Inspector};
 use bytes::Bytes;
 use machine::catalog::{Catalog, Topic};
 use machine::names::NodeId;
@@ -94,7 +94,7 @@ pub enum Told {
 /// A request of a tool.
 pub struct Call<'a> {
     handler: &'a Handler,
-    permit: Administrator<'a>,
+    permit: Inspector<'a>,
     client: &'a Client,
     caller: &'a Caller,
     fields: &'a Fields,
@@ -111,12 +111,12 @@ impl<'a> Call<'a> {
         asked: &'a Frame,
     ) -> Call<'a> {
         let deadline = Instant::now() + TOOL_WAIT;
-        let permit = handler.broker.administrator(admitted);
+        let permit = handler.broker.inspector(admitted);
         Call { handler, permit, client, caller, fields: &asked.fields, body: &asked.body, deadline }
     }
 
     /// The broker, with the permit that the request's row has given.
-    pub fn broker(&self) -> &Administrator<'a> {
+    pub fn broker(&self) -> &Inspector<'a> {
         &self.permit
     }
 
@@ -125,8 +125,8 @@ impl<'a> Call<'a> {
     }
 
     /// The admin service. It checks the permissions of the caller.
-    fn service(&self) -> AdminService {
-        AdminService::new(self.handler.broker.clone())
+    fn service(&self) -> &AdminService {
+        &self.handler.admin
     }
 
     /// A request to [`Call::service`].

@@ -74,9 +74,9 @@ async fn stored_ms(call: &Call<'_>, topic: &Topic, number: u32, offset: Option<u
 /// Answers with the offsets of a topic's queues.
 pub async fn of_topic(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("topic")?);
-    let catalog = broker.node.catalog();
+    let catalog = broker.facts.catalog();
     let topic = known(&catalog, name)?;
-    let places = broker.node.offsets().cursors(topic, None, call.deadline).await.map_err(Fault::from)?;
+    let places = broker.cursors(topic, None, call.deadline).await.map_err(Fault::from)?;
     let queues = (0u32..).zip(&places).map(|(number, place)| async move {
         let (first, end) = (place.state.first, place.state.end);
         let last = end.checked_sub(1).filter(|last| *last >= first);
@@ -107,7 +107,7 @@ async fn topics_of<'c>(
 ) -> Result<Vec<(&'c Topic, bool)>, Fault> {
     let subscriptions = call.handler.group(&consumer.name).await.subscriptions;
     let clients = remote::clients_of(call.broker(), &consumer.name, call.deadline).await;
-    let with_cursor = call.broker().node.offsets().topics_read(consumer.id, call.deadline).await?;
+    let with_cursor = call.broker().topics_read(consumer.id, call.deadline).await?;
     let all = catalog.topics.values().map(|topic| (topic, subscriptions.contains_key(&topic.name)));
     let read = all.filter(|(topic, pulls)| {
         *pulls
@@ -123,10 +123,9 @@ async fn in_topic(
     topic: &Topic,
     reader: Option<(&ConsumerGroup, bool)>,
 ) -> Result<Vec<(MessageQueue, GroupOffset)>, Fault> {
-    let offsets = call.broker().node.offsets();
     let places = match reader {
-        Some((consumer, _)) => offsets.lags(topic, consumer, call.deadline).await?,
-        None => offsets.cursors(topic, None, call.deadline).await?,
+        Some((consumer, _)) => call.broker().lags(topic, consumer, call.deadline).await?,
+        None => call.broker().cursors(topic, None, call.deadline).await?,
     };
     let mut queues = Vec::new();
     for (number, place) in (0u32..).zip(places) {
@@ -148,7 +147,7 @@ fn statistics_of(rate: f64, queues: Vec<(MessageQueue, GroupOffset)>) -> String 
 /// read is listed with its first offsets, also if the consumer group does not exist yet.
 pub async fn of_group(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("consumerGroup")?);
-    let catalog = broker.node.catalog();
+    let catalog = broker.facts.catalog();
     let consumer = catalog.consumers.get(name);
     let named = ["topic", "topicList"].into_iter().filter_map(|field| call.fields.get(field));
     let named: BTreeSet<&str> =
@@ -178,7 +177,7 @@ pub async fn of_group(call: &Call<'_>) -> Result<Reply, Refusal> {
 
 /// Answers with the topics that a consumer group reads.
 pub async fn topics(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let (catalog, name) = (call.broker().node.catalog(), call.text("group")?);
+    let (catalog, name) = (call.broker().facts.catalog(), call.text("group")?);
     let read = topics_of(call, &catalog, catalog.consumers.get(name).ok_or_else(|| missing(name))?).await?;
     let names: Vec<&str> = read.iter().map(|(topic, _)| topic.name.as_str()).collect();
     Ok(Reply::body(fastjson::json(&json!({ "topicList": names })).into_bytes()))
@@ -187,7 +186,7 @@ pub async fn topics(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the offsets of all consumer groups that the caller may see; with `isOrder`, only in FIFO topics.
 pub async fn of_all_groups(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, only_fifo) = (call.broker(), is_true(call.fields, "isOrder"));
-    let catalog = broker.node.catalog();
+    let catalog = broker.facts.catalog();
     let (mut groups, mut lag, mut in_flight) = (Vec::new(), 0, 0);
     for consumer in catalog.consumers.values() {
         if !broker.access.may(call.caller, Action::Get, Target::group(&consumer.name)) {
@@ -221,13 +220,12 @@ pub async fn of_all_groups(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// processed. A time that does not exist is -1.
 pub async fn time_spans(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name, group) = (call.broker(), call.text("topic")?, call.text("group")?);
-    let catalog = broker.node.catalog();
+    let catalog = broker.facts.catalog();
     let (topic, consumer) = (known(&catalog, name)?, catalog.consumers.get(group).map(|it| it.id));
     let mut spans = Vec::new();
     // The tools ask every broker of the route, and list all answers.
     if once::is_first(call, &["spans", &once::asker(call), name, group], SEARCH_ONCE_IN).await {
-        let places =
-            broker.node.offsets().cursors(topic, consumer, call.deadline).await.map_err(Fault::from)?;
+        let places = broker.cursors(topic, consumer, call.deadline).await.map_err(Fault::from)?;
         for (number, QueuePlace { state, begun }) in (0u32..).zip(places) {
             let next = if begun { committed(&state) } else { state.first };
             let offsets = [Some(state.first), state.end.checked_sub(1), next.checked_sub(1), Some(next)];

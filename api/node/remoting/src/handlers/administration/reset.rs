@@ -5,11 +5,12 @@
 
 use broker::Fault;
 use broker::operations::offsets::committed;
+use broker::operations::tools::Reset;
 use futures::future::try_join_all;
 use machine::catalog::StartFrom;
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
-use machine::rules::acts::{Act, SubscriptionChange};
+use machine::rules::acts::SubscriptionChange;
 use serde_json::json;
 
 use super::groups::missing;
@@ -35,7 +36,7 @@ enum Target {
 /// Moves a consumer group in all queues of a topic, or in one of them.
 pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, group, topic) = (call.broker(), call.text("group")?, call.text("topic")?);
-    let (fields, offsets) = (call.fields, broker.node.offsets());
+    let fields = call.fields;
     let time_ms: i64 = number(fields, "timestamp")?;
     // Tools of version 5 send -1 if there is no offset.
     let offset = u64::try_from(number_or::<i64>(fields, "offset", -1)?);
@@ -43,18 +44,18 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let target = offset.map_or_else(by_time, Target::Offset);
     let is_forced = fields.get("isForce").is_none_or(|value| value != "false");
     let only = u32::try_from(number_or::<i64>(fields, "queueId", -1)?).ok();
-    broker::resolve::confirm_catalog(broker.node, call.deadline).await?;
-    let catalog = broker.node.catalog();
+    broker.confirm_catalog(call.deadline).await?;
+    let catalog = broker.facts.catalog();
     let topic = known(&catalog, topic)?;
     topic.check_reset().map_err(Fault::from)?;
     let consumer = catalog.consumers.get(group).ok_or_else(|| missing(group))?;
 
-    let places = offsets.cursors(topic, Some(consumer.id), call.deadline).await.map_err(Fault::from)?;
+    let places = broker.cursors(topic, Some(consumer.id), call.deadline).await.map_err(Fault::from)?;
     let queues = (0u32..).zip(&places).filter(|(queue, _)| only.is_none_or(|only| only == *queue));
     let wanted = queues.map(|(queue, place)| async move {
         let found = match target {
             Target::End => place.state.end,
-            Target::Time(time_ms) => offsets.offset_at(topic, queue, time_ms, call.deadline).await?,
+            Target::Time(time_ms) => broker.offset_at(topic, queue, time_ms, call.deadline).await?,
             Target::Offset(offset) => offset,
         };
         Ok::<_, Fault>((queue, choose(place, found, is_forced)))
@@ -65,9 +66,6 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
         return Ok(Reply::body(table(std::iter::empty()).into_bytes()));
     }
 
-    let moves = wanted.iter().map(|(queue, to)| {
-        offsets.move_to(consumer, topic, *queue, OffsetTarget::Offset(*to), call.deadline)
-    });
     let to = match (target, wanted.as_slice()) {
         (_, [(_, to)]) => OffsetTarget::Offset(*to),
         // Without force it skips nothing.
@@ -78,13 +76,12 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     };
     // Without force it may stop anywhere. So it is no reset of all queues, which would decide about the messages before the start.
     let scope = if is_forced { only } else { only.or(Some(0)) };
-    let act = Act::Subscription { group, topic: &topic.name, change: SubscriptionChange::Reset(scope, to) };
-    let moves = async {
-        // A node may still have to write earlier commits. No count may lie between this and the moves: it lets new ones gather.
+    let reset = Reset { consumer, topic, offsets: &wanted, change: SubscriptionChange::Reset(scope, to) };
+    // A node may still have to write earlier commits. No count may lie between this and the moves: it lets new ones gather.
+    let forget_commits = async {
         call.ask_all(Question::Reset { group: group.to_owned(), topic: topic.name.clone() }).await;
-        try_join_all(moves).await
     };
-    broker::ended::logged(broker, act, call.deadline, moves).await.map_err(Fault::from)?;
+    broker.reset_offsets(call.caller, reset, forget_commits, call.deadline).await?;
 
     let queues = || wanted.iter().map(move |(queue, to)| (call.queue(&topic.name, *queue as usize), *to));
     let event = format!("{wanted:?}");

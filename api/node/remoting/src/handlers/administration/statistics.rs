@@ -36,7 +36,7 @@ impl Share {
     fn own(call: &Call<'_>) -> Share {
         let nodes = brokers::in_routes(call.handler).len();
         let living = call.handler.brokers.living();
-        let own = call.broker().node.id();
+        let own = call.broker().facts.id();
         let place = living.iter().position(|(node, _)| *node == own).unwrap_or(0);
         Share { of: nodes + 1, number: if nodes == 0 { 0 } else { place + 1 } }
     }
@@ -44,7 +44,7 @@ impl Share {
     /// That of this node, where a tool asks each living node once: it has them from the list of brokers, not from a route.
     fn of_node(call: &Call<'_>) -> Share {
         let living = call.handler.brokers.living();
-        let number = living.iter().position(|(node, _)| *node == call.broker().node.id()).unwrap_or(0);
+        let number = living.iter().position(|(node, _)| *node == call.broker().facts.id()).unwrap_or(0);
         Share { of: living.len().max(1), number }
     }
 

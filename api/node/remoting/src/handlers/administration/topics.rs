@@ -69,7 +69,7 @@ fn listed<'c>(call: &Call<'_>, catalog: &'c Catalog) -> Vec<&'c Topic> {
 
 /// Answers with the names of all topics. The tools find consumer groups by the topics for their retries, so each has one here.
 pub fn names(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let mut names: BTreeSet<String> = listed(call, &catalog).iter().map(|topic| topic.name.clone()).collect();
     let may = |name: &&String| call.broker().access.may(call.caller, Action::List, Target::group(name));
     names.extend(catalog.consumers.keys().filter(may).map(|name| format!("{RETRIES}{name}")));
@@ -78,7 +78,7 @@ pub fn names(call: &Call<'_>) -> Result<Reply, Refusal> {
 
 /// Answers with the names of system topics.
 pub fn system_names(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let topics = listed(call, &catalog);
     let names: Vec<&str> =
         topics.iter().map(|topic| topic.name.as_str()).filter(|name| is_reserved_topic(name)).collect();
@@ -89,7 +89,7 @@ pub fn system_names(call: &Call<'_>) -> Result<Reply, Refusal> {
 
 /// Answers with the settings of all topics.
 pub fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let topics = listed(call, &catalog);
     let table: BTreeMap<&str, TopicConfig<'_>> =
         topics.into_iter().map(|topic| (topic.name.as_str(), TopicConfig::of(topic))).collect();
@@ -105,7 +105,7 @@ pub(super) fn data_version(catalog: &Catalog) -> serde_json::Value {
 /// Answers with the settings of a topic.
 pub fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("topic")?;
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     Ok(Reply::body(fastjson::json(&TopicConfig::of(known(&catalog, name)?)).into_bytes()))
 }
 
@@ -210,7 +210,7 @@ async fn apply(call: &Call<'_>, wanted: Wanted) -> Result<(), Refusal> {
         )));
     }
     let Asked { kind, compact } = attributes::asked(&attributes)?;
-    let before = call.broker().node.catalog().topics.get(&name).map(|topic| topic.settings.clone());
+    let before = call.broker().facts.catalog().topics.get(&name).map(|topic| topic.settings.clone());
     // Only changes are named: a setting may need a feature level.
     let changed = |wanted: bool, is: fn(&TopicSettings) -> bool| {
         (wanted != before.as_ref().is_some_and(is)).then_some(wanted)
@@ -242,7 +242,7 @@ pub fn of_cluster(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Deletes a topic. The tools ask for it several times, so it may be gone.
 pub async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
     let request = DeleteTopicRequest { name: call.text("topic")?.to_owned() };
-    if !call.broker().node.catalog().topics.contains_key(&request.name) {
+    if !call.broker().facts.catalog().topics.contains_key(&request.name) {
         return Ok(Reply::done());
     }
     call.service().delete_topic(call.request(request)).await?;
@@ -252,7 +252,7 @@ pub async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers once this node lists no route for a topic that was deleted, or at once if a deletion only empties the topic.
 pub async fn forget(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("topic")?;
-    let mut changes = call.broker().node.catalog_changes();
+    let mut changes = call.broker().facts.catalog_changes();
     let gone =
         changes.wait_for(|catalog| !catalog.topics.contains_key(name) || outlasts_deletion(catalog, name));
     match timeout_at(call.deadline, gone).await {
@@ -267,15 +267,13 @@ pub async fn forget(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the consumer groups that have read a topic, or subscribe to it.
 pub async fn readers(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("topic")?);
-    let catalog = broker.node.catalog();
+    let catalog = broker.facts.catalog();
     let topics = [known(&catalog, name)?];
     let mut groups: BTreeSet<String> = call.handler.members.subscribers(name).into_iter().collect();
     // The lags are a moment old, so they can lack a first commit. But they need no answer from every broker group.
     let until = call.deadline.min(Instant::now() + EDGE_ANSWER_WAIT);
-    let (lags, subscriptions) = tokio::join!(
-        remote::lags(broker, call.deadline),
-        broker.node.offsets().subscriptions_to(&topics, until)
-    );
+    let (lags, subscriptions) =
+        tokio::join!(remote::lags(broker, call.deadline), broker.subscriptions_to(&topics, until));
     groups.extend(lags.lags.into_iter().filter(|lag| lag.topic == name).map(|lag| lag.group));
     let subscriptions = subscriptions.unwrap_or_default();
     let readers =

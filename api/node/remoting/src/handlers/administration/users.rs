@@ -180,7 +180,7 @@ pub(super) async fn list(call: &Call<'_>, name: &str) -> Result<Vec<User>, Refus
 
 /// As [`list`], for a change that depends on the result. A node that lags would skip a part of the change, and answer OK.
 pub(super) async fn list_confirmed(call: &Call<'_>, name: &str) -> Result<Vec<User>, Refusal> {
-    admin::confirm_users(call.broker(), call.caller, call.deadline).await?;
+    call.service().confirm_users(call.caller, call.deadline).await?;
     list(call, name).await
 }
 
@@ -223,14 +223,14 @@ pub(super) async fn add(call: &Call<'_>, name: &str, secret: &str, admin: bool) 
 
 /// Waits until this node knows that a user exists, or that it does not. Another node has changed that a moment ago.
 async fn knows(call: &Call<'_>, name: &str, exists: bool) -> bool {
-    let mut changes = call.broker().node.catalog_changes();
+    let mut changes = call.broker().facts.catalog_changes();
     let changed = changes.wait_for(|catalog| catalog.users.contains_key(name) == exists);
     matches!(timeout_at(call.deadline, changed).await, Ok(Ok(_)))
 }
 
 /// Whether a user has this secret and role.
 fn is_same(call: &Call<'_>, name: &str, secret: &str, admin: bool) -> bool {
-    let catalog = call.broker().node.catalog();
+    let catalog = call.broker().facts.catalog();
     let Some(user) = catalog.users.get(name) else { return false };
     let opened = call.broker().access.authorizer.key().and_then(|key| key.open(name, &user.secret).ok());
     admin == (user.role == Role::Admin) && opened.is_some_and(|opened| opened == secret.as_bytes())
@@ -289,7 +289,7 @@ pub async fn set_rules(call: &Call<'_>) -> Result<Reply, Refusal> {
     let asked: AclInfo = consumers::read(call.body)?;
     let replaced = asked.replaced();
     let rules = asked.rules()?;
-    admin::check_rules(call.broker(), call.caller, user, &rules, call.deadline).await?;
+    call.service().check_rules(call.caller, user, &rules, call.deadline).await?;
     // The check has confirmed the catalog.
     let held: Vec<AccessRule> = list(call, user).await?.into_iter().flat_map(|user| user.rules).collect();
     execute(call, user, steps(&held, &rules, &replaced)).await?;
