@@ -34,8 +34,8 @@ pub struct DiskSection {
     pub warn_percent: u8,
     /// Used disk space, in percent, from which expired messages are deleted at once, then acknowledged ones.
     pub clean_percent: u8,
-    /// If that is not enough: `refuse` keeps unread messages, `delete` deletes the oldest ones. Empty: `refuse`, but `delete` in a
-    /// cluster that was founded below feature level 9.
+    /// If that is not enough: `refuse` keeps unread messages, `delete` deletes the oldest ones. Empty: `refuse`. In an
+    /// upgraded cluster it can mean `delete`, and `ledgermq doctor` then says so.
     pub when_full: String,
     /// Used disk space, in percent, on any node, from which the cluster rejects new messages. Consumers continue.
     pub refuse_percent: u8,

@@ -284,7 +284,7 @@ still go back to it. After that you cannot. A new cluster starts at the highest 
 Examples:
   ledgermq cluster feature-level
   ledgermq cluster feature-level --raise
-  ledgermq cluster feature-level --raise 2 --yes"
+  ledgermq cluster feature-level --raise --yes"
     )]
     FeatureLevel(FeatureLevelArgs),
     /// Show the log time beside the wall clocks, and set it to them
