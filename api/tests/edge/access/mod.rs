@@ -5,5 +5,6 @@ mod matrix;
 mod reach;
 mod salvaged;
 pub mod support;
+mod tools;
 mod users;
 mod waiting;
