@@ -87,8 +87,8 @@ def messages_without_a_permit() -> Iterator[str]:
     """The compiler keeps the node from protocols, but the start of `grpc` passes it on to the broker."""
     for protocol in ("grpc", "port", "remoting", "web", "web-port"):
         for file in sorted((ROOT / "api/node" / protocol / "src").rglob("*.rs")):
-            if ".messages()" in product_code(file):
-                yield f"{file.relative_to(ROOT)} calls `messages()` of the node: call an operation of `api/node/broker` instead"
+            if found := re.search(r"\.((?:messages|search|offsets)\(\))", product_code(file)):
+                yield f"{file.relative_to(ROOT)} calls `{found[1]}` of the node: call an operation of `api/node/broker` instead"
 
 
 def named_at_root(code: str, depth: int) -> Iterator[str]:

@@ -2,8 +2,8 @@
 //!
 //! A protocol reads a request into a [`Caller`], asks the [`Broker`] for a permit, calls one of its [`operations`], and encodes
 //! the result. Permissions, pauses, limits, quotas, counts and traces are all here, so they are the same for every protocol.
-//! This crate knows no protocol's types, and sees the cluster as a [`raft::node::Node`]. Without a permit, a protocol sees only
-//! [`NodeFacts`].
+//! This crate knows no protocol's types, and sees the cluster as a [`raft::node::Node`]. A protocol cannot get that node from the broker:
+//! it has [`NodeFacts`] and reports, and needs a permit for messages.
 
 pub mod access;
 pub mod caller;

@@ -287,7 +287,10 @@ pub async fn clocks(broker: &Broker, deadline: Instant) -> Vec<(NodeId, ClockRep
 }
 
 /// Sets the clock of each node to its wall clock. Nodes that do not answer are left out.
-pub async fn take_wall_clocks(broker: &Broker, deadline: Instant) -> Vec<(NodeId, Result<(), String>)> {
+pub async fn take_wall_clocks(
+    broker: &Administrator<'_>,
+    deadline: Instant,
+) -> Vec<(NodeId, Result<(), String>)> {
     ask_all(broker, deadline, Question::TakeWallClock, content!(TookWallClock)).await
 }
 
@@ -340,7 +343,7 @@ pub async fn ask_protocol(
 }
 
 /// Forwards a client's lite subscription to the other nodes. Nodes that do not answer get it the next time.
-pub async fn share_lite(
+pub(crate) async fn share_lite(
     broker: &Broker,
     client_id: &str,
     (topic, consumer): (TopicId, ConsumerGroupId),

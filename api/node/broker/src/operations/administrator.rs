@@ -67,8 +67,8 @@ impl Broker {
         needs.map(|_| admitted)
     }
 
-    /// The permit of a request that has passed its check. The broker must never hand out its own node: then only the admin
-    /// services can make this permit, because the binary gives them the node, and no protocol can.
+    /// The permit of a request that has passed its check. The broker must never hand out its own node, so that no handler of a
+    /// protocol can make this permit. The admin services get their node from the binary.
     pub fn administrator<'a>(&'a self, proof: Admitted, node: &'a Node) -> Administrator<'a> {
         Administrator { inspector: self.inspector(proof), node }
     }

@@ -57,7 +57,7 @@ pub enum Done {
 ///
 /// # Errors
 /// If the client did not execute the command.
-pub async fn execute(
+pub(crate) async fn execute(
     broker: &Broker,
     source: Option<IpAddr>,
     client_id: &str,

@@ -91,7 +91,7 @@ impl LiteSubscriptions {
     ///
     /// # Errors
     /// [`Fault::LiteSubscriptionQuota`] or [`RequestError::Overloaded`]; the subscription is then unchanged.
-    pub fn change(
+    pub(crate) fn change(
         &self,
         (client_id, source): (&str, Option<IpAddr>),
         topic: TopicId,
@@ -137,7 +137,7 @@ impl LiteSubscriptions {
     }
 
     /// Stores a subscription from another node, unless this node has a newer one or no room. Clients repeat it.
-    pub fn take(
+    pub(crate) fn take(
         &self,
         client_id: &str,
         topic: TopicId,
@@ -188,7 +188,7 @@ impl LiteSubscriptions {
     }
 
     /// Removes a client.
-    pub fn remove(&self, client_id: &str) {
+    pub(crate) fn remove(&self, client_id: &str) {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner).remove(client_id);
     }
 }

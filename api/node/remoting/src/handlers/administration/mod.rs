@@ -1,7 +1,7 @@
 //! Requests of administrators' tools: `mqadmin` and the Dashboard.
 //!
 //! Most requests call the admin service. The others read the state of the cluster themselves. All have passed the table of
-//! [permissions](super::permissions). Every node answers for the whole cluster.
+//! [permissions](super::table). Every node answers for the whole cluster.
 //!
 //! The tools ask every broker of a topic's route, and put the answers together. That fits for offsets, which they know by queue.
 //! Message rates they add up: see [`statistics`]. Messages they list: see [`once`].
