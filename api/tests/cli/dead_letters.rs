@@ -2,6 +2,7 @@
 
 use testkit::until;
 
+use super::exports::send_as_rocketmq_4;
 use super::keeping::node_with_a_dead_letter;
 
 #[test]
@@ -92,4 +93,20 @@ fn a_retried_message_that_a_reset_has_brought_back_passes_every_filter() {
         let received = node.json(&format!("ledgermq receive jobs -g mail --wait 60s {filter}"));
         assert_eq!(received["body"], "job", "{filter}");
     }
+}
+
+#[test]
+fn a_retry_or_a_resend_says_that_a_message_waits_in_the_topic_of_retries() {
+    let node = node_with_a_dead_letter();
+    node.run("ledgermq topic create %RETRY%mail");
+    let leased = node.ends(0, "ledgermq dlq retry mail --all");
+    assert!(!leased.err.contains("%RETRY%"), "{}", leased.err);
+
+    for (command, origin) in [("retry", "jobs"), ("resend --yes", "%RETRY%mail")] {
+        send_as_rocketmq_4(&node, "%DLQ%mail", command, &[("RETRY_TOPIC", origin)]);
+        let copied = node.ends(0, &format!("ledgermq dlq {command} mail --all"));
+        assert!(copied.err.contains("1 message was") && copied.err.contains("%RETRY%mail"), "{}", copied.err);
+    }
+    let received = node.run("ledgermq receive %RETRY%mail -g mail --max 2 --wait 60s -o raw");
+    assert!(received.contains("retry") && received.contains("resend"), "{received}");
 }

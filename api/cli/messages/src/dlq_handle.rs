@@ -129,6 +129,7 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     let done = action.done();
     let bar = progress(letters.len() as u64, done);
     let mut reasons = BTreeSet::new();
+    let mut advice = BTreeMap::<String, u64>::new();
     for batch in letters.chunks(DEAD_LETTERS_AT_ONCE) {
         let mut open: Vec<&admin::DeadLetter> = batch.iter().collect();
         // The node waits for a quota before it answers, so this loop needs no pause.
@@ -145,6 +146,8 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
                 tally.count(action, result.kind());
                 if result.kind() == Kind::Refused {
                     reasons.insert(result.reason);
+                } else if !result.reason.is_empty() {
+                    *advice.entry(result.reason).or_default() += 1;
                 }
                 bar.inc(1);
             }
@@ -152,6 +155,9 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     }
     bar.finish_and_clear();
     common.output.print(&tally.value(action, group), || tally.sentence(action));
+    for (advice, count) in advice {
+        note(&format!("note: {} sent to the topic of retries, and {advice}", counted_were(count, "message")));
+    }
     if tally.topic_gone > 0 {
         note(
             "note: to send the dead letters whose topic is gone or unknown as new messages, save them with \

@@ -176,6 +176,9 @@ pub async fn handle(
     let mut results = vec![wire_result(request::ResendResult::Unknown); request.places.len()];
     let mut wait = QuotaWait::before(deadline);
     let mut first_refusal = None;
+    let retries = catalog.consumers.get(&request.group).and_then(|consumer| consumer.retries_in(&catalog));
+    let as_they_are =
+        |results: Vec<request::ResendResult>| results.into_iter().map(|result| (result, false)).collect();
     for (number, group) in topic.queues.iter().enumerate() {
         let queue = QueueKey { topic: topic.id, number: number as u32 };
         let at = as_expected(broker, (*group, queue), &request.places, deadline).await?;
@@ -184,24 +187,28 @@ pub async fn handle(
             continue;
         }
         let (search, letters) = (broker.node.search(), (*group, queue));
-        let outcomes = match handling {
-            Handling::Resent => search.resend_dead_letters(*group, queue, &offsets, deadline).await?,
-            Handling::Discarded => {
-                search.handle_dead_letters(letters, &offsets, &LetterAction::Discard, deadline).await?
+        let outcomes: Vec<_> = match handling {
+            Handling::Resent => {
+                as_they_are(search.resend_dead_letters(*group, queue, &offsets, deadline).await?)
             }
+            Handling::Discarded => as_they_are(
+                search.handle_dead_letters(letters, &offsets, &LetterAction::Discard, deadline).await?,
+            ),
             Handling::Retried => {
                 let consumer = crate::group::known(catalog.consumers.get(&request.group), &request.group)?;
                 broker.retry_dead_letters(caller, consumer, letters, &offsets, deadline).await?
             }
         };
-        for (at, outcome) in at.into_iter().zip(outcomes) {
+        for (at, (outcome, is_copy)) in at.into_iter().zip(outcomes) {
             results[at] = if outcome == request::ResendResult::Unknown && handling == Handling::Resent {
                 let offset = request.places[at].offset;
                 let result = broker.resend_copy(caller, letters, offset, &mut wait, deadline).await?;
                 if let CopyResult::Refused(fault) | CopyResult::Throttled(fault) = &result {
                     first_refusal.get_or_insert_with(|| fault.clone());
                 }
-                copy_result(result)
+                copy_result(result, retries)
+            } else if let Some(retries) = retries.filter(|retries| is_copy || is_in(retries, outcome)) {
+                in_retries(retries, outcome)
             } else {
                 wire_result(outcome)
             };
@@ -252,9 +259,26 @@ fn is_expected(place: &DeadLetterPlace, letter: &request::DeadLetter) -> bool {
         && place.message_id.as_deref().is_none_or(has_id)
 }
 
-fn copy_result(result: CopyResult) -> ResendResult {
+fn is_in(topic: &Topic, result: request::ResendResult) -> bool {
+    matches!(result, request::ResendResult::Resent { queue, .. } if queue.topic == topic.id)
+}
+
+/// The result for a message that now waits in the topic of retries. Its dead letter is closed, and after a change of clients nobody
+/// may read that topic. So the operator must learn where the message is.
+fn in_retries(retries: &Topic, result: request::ResendResult) -> ResendResult {
+    let name = &retries.name;
+    let reason = format!(
+        "only clients of RocketMQ 4 read topic {name} by themselves: subscribe other consumers to it"
+    );
+    ResendResult { reason, ..wire_result(result) }
+}
+
+fn copy_result(result: CopyResult, retries: Option<&Topic>) -> ResendResult {
     let (kind, fault) = match result {
-        CopyResult::Ended(result) => return wire_result(result),
+        CopyResult::Ended(result) => {
+            let retries = retries.filter(|retries| is_in(retries, result));
+            return retries.map_or_else(|| wire_result(result), |retries| in_retries(retries, result));
+        }
         CopyResult::Refused(fault) => (resend_result::Kind::Refused, fault),
         CopyResult::Throttled(fault) => (resend_result::Kind::Throttled, fault),
     };

@@ -22,8 +22,8 @@ use crate::{Administrator, Caller, Fault};
 type Letters = (RaftGroupId, QueueKey);
 
 impl Administrator<'_> {
-    /// Retries dead letters of one queue, each once, and returns a result for each. The caller has checked the permission to change
-    /// the consumer group.
+    /// Retries dead letters of one queue, each once. Returns a result for each, and whether the message went to the topic of retries.
+    /// The caller has checked the permission to change the consumer group.
     ///
     /// # Errors
     /// Below the feature level, and if the cluster cannot store the change now.
@@ -34,7 +34,7 @@ impl Administrator<'_> {
         letters: Letters,
         offsets: &[u64],
         deadline: Instant,
-    ) -> Result<Vec<ResendResult>, Fault> {
+    ) -> Result<Vec<(ResendResult, bool)>, Fault> {
         let catalog = self.node.catalog();
         if catalog.feature_level < FeatureLevel::WORK_QUEUES {
             return Err(Fault::BadRequest(errors::needs_level(
@@ -45,7 +45,7 @@ impl Administrator<'_> {
         // Until the cursors know it, the connections of this node are the only sign.
         let is_older = catalog.feature_level < FeatureLevel::PULL_SUBSCRIPTIONS
             && self.clients.protocols.all().iter().any(|protocol| protocol.reads(&consumer.name));
-        let mut results = if is_older && consumer.settings.pop_topics.is_empty() {
+        let results = if is_older && consumer.settings.pop_topics.is_empty() {
             vec![ResendResult::NotLeasing; offsets.len()]
         } else {
             let read = self.node.offsets().topics_read(consumer.id, deadline).await?;
@@ -55,12 +55,14 @@ impl Administrator<'_> {
             let action = LetterAction::Retry { fifo: consumer.fifo, times_to_live, outlives_commits };
             self.node.search().handle_dead_letters(letters, offsets, &action, deadline).await?
         };
+        let mut results: Vec<_> = results.into_iter().map(|result| (result, false)).collect();
         if let Some(retries) = consumer.retries_in(&catalog) {
-            for (result, offset) in results.iter_mut().zip(offsets) {
+            for ((result, is_copy), offset) in results.iter_mut().zip(offsets) {
                 if *result == ResendResult::NotLeasing {
                     let copied = self.retry_as_copy(caller, retries, letters, *offset, deadline).await;
                     *result = copied
                         .inspect_err(|fault| self.note_refused_read(&retries.name, &consumer.name, fault))?;
+                    *is_copy = matches!(result, ResendResult::Resent { .. });
                 }
             }
         }
