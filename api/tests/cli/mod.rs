@@ -26,6 +26,7 @@ mod mirrored_groups;
 mod pipes;
 mod printers;
 mod profiles;
+mod promoted_retries;
 mod readers;
 mod recovered;
 mod reference;

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::limits::{INVENTORY_LAGS_AT_ONCE, SOURCE_ELECTION_WAIT_MAX};
 use crate::mirrors::bounds::{check_patterns, check_queues};
+use crate::mirrors::retries;
 use crate::mirrors::source::{id, readable};
 
 /// An inventory while it is taken.
@@ -67,12 +68,13 @@ pub(crate) async fn read(
         }
     }
     inventory.add_queues(&queues);
+    Box::pin(inventory.add_leased_retries(&queues, deadline)).await;
     inventory.add_other_readers(&queues, deadline).await;
     if let Err(error) = Box::pin(inventory.add_new_groups(&queues, deadline)).await {
         inventory.list("", "", Cause::Unknown(format!("the source cannot list its subscriptions: {error}")));
     }
     inventory.add_behind_spread(deadline).await;
-    inventory.add_dead_letters(&dead_letters);
+    inventory.add_dead_letters(&dead_letters, &queues);
     inventory.add_skipped(Box::pin(broker::ended::skipped(broker, deadline)).await);
     Ok(inventory.answer)
 }
@@ -300,6 +302,38 @@ impl<'a> Inventory<'a> {
         }
     }
 
+    /// Lists the progress in topics of retries that a promotion cannot take over: see [`retries`].
+    async fn add_leased_retries(&mut self, queues: &[(u64, QueueOwed)], deadline: Instant) {
+        let (broker, catalog, mut unfinished) = (self.broker, self.catalog, BTreeMap::new());
+        for (_, owed) in queues {
+            let topic = self.topics[&owed.queue.topic];
+            if let Some(group) = topic.name.strip_prefix(RETRIES).and_then(|name| catalog.consumers.get(name))
+                && owed.readers.iter().any(|(id, unacked)| *id == group.id && *unacked < owed.end)
+            {
+                unfinished.insert(topic.id, (topic, group));
+            }
+        }
+        let unfinished: Vec<_> = unfinished.into_values().collect();
+        for some in unfinished.chunks(INVENTORY_LAGS_AT_ONCE) {
+            let asked: Vec<_> =
+                some.iter().map(|(topic, group)| broker.cursors(topic, Some(group.id), deadline)).collect();
+            for ((topic, group), places) in some.iter().zip(join_all(asked).await) {
+                match places {
+                    Ok(places) => {
+                        let found = places
+                            .iter()
+                            .filter_map(|it| retries::obstacle(&topic.name, &group.name, &it.state));
+                        self.answer.left_behind.extend(found.map(wire_item));
+                    }
+                    Err(error) => {
+                        let why = format!("the source cannot read the progress in {}: {error}", topic.name);
+                        self.list("", &group.name, Cause::Unknown(why));
+                    }
+                }
+            }
+        }
+    }
+
     /// Lists the topics that keep skipped messages. An older copy would delete those, and the source does not know its version.
     fn add_skipped(&mut self, skipped: Result<Vec<Skipped>, Fault>) {
         match skipped {
@@ -321,7 +355,12 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    fn add_dead_letters(&mut self, counts: &[DeadLetterCount]) {
+    /// A dead letter without a known origin counts if its consumer group is copied, or reads a requested topic.
+    fn add_dead_letters(&mut self, counts: &[DeadLetterCount], queues: &[(u64, QueueOwed)]) {
+        let readers: BTreeSet<_> =
+            queues.iter().flat_map(|(_, owed)| &owed.readers).map(|(id, _)| *id).collect();
+        let reads =
+            |group: &str| self.catalog.consumers.get(group).is_some_and(|it| readers.contains(&it.id));
         let names: BTreeMap<_, _> =
             self.catalog.topics.values().map(|it| (it.id, it.name.as_str())).collect();
         let mut sums = BTreeMap::new();
@@ -331,7 +370,7 @@ impl<'a> Inventory<'a> {
                 |id: &TopicId| names.get(id).is_some_and(|name| check::name::is_system_topic(name));
             let topic = match letters.from.filter(|from| !is_of_group(from)) {
                 Some(from) if self.topics.contains_key(&from) => names[&from],
-                None if self.is_selected(group) => "",
+                None if self.is_selected(group) || reads(group) => "",
                 _ => continue,
             };
             *sums.entry((topic, group)).or_default() += letters.count;

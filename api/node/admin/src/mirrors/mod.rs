@@ -6,6 +6,7 @@ mod certificates;
 pub(crate) mod cursors;
 pub mod inventory;
 pub mod keeping;
+mod retries;
 pub mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
