@@ -4,6 +4,7 @@ use testkit::until;
 
 use super::exports::send_as_rocketmq_4;
 use super::keeping::node_with_a_dead_letter;
+use super::shell::Node;
 
 #[test]
 fn a_discard_leaves_the_dead_letters_that_arrive_during_its_question() {
@@ -109,4 +110,17 @@ fn a_retry_or_a_resend_says_that_a_message_waits_in_the_topic_of_retries() {
     }
     let received = node.run("ledgermq receive %RETRY%mail -g mail --max 2 --wait 60s -o raw");
     assert!(received.contains("retry") && received.contains("resend"), "{received}");
+}
+
+#[test]
+fn a_copy_from_a_compacted_topic_is_not_retried() {
+    let node = Node::start();
+    node.run(
+        "ledgermq topic create prices --compact; ledgermq group create g; ledgermq topic create %RETRY%g",
+    );
+    send_as_rocketmq_4(&node, "%DLQ%g", "outdated", &[("RETRY_TOPIC", "prices")]);
+    let refused = node.ends(1, "ledgermq dlq retry g --all");
+    assert!(refused.out.contains("compacted topic"), "{refused:?}");
+    assert_eq!(node.stored("%RETRY%g"), 0);
+    assert_eq!(node.json("ledgermq dlq list g")["dead_letters"][0]["body"], "outdated");
 }
