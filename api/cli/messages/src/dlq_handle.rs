@@ -135,6 +135,8 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
         // The node waits for a quota before it answers, so this loop needs no pause.
         while !open.is_empty() {
             let results = action.call(&broker, group, &open).await.map_err(|error| {
+                bar.finish_and_clear();
+                print_advice(&advice);
                 Failure::Failed(format!("{error}; {} of {} were {done}.", tally.done, letters.len()))
                     .advise(format!("Repeat the command within ten minutes: then none is {done} twice"))
             })?;
@@ -155,9 +157,7 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     }
     bar.finish_and_clear();
     common.output.print(&tally.value(action, group), || tally.sentence(action));
-    for (advice, count) in advice {
-        note(&format!("note: {} sent to the topic of retries, and {advice}", counted_were(count, "message")));
-    }
+    print_advice(&advice);
     if tally.topic_gone > 0 {
         note(
             "note: to send the dead letters whose topic is gone or unknown as new messages, save them with \
@@ -173,6 +173,16 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     }
     // Released versions of `dlq resend` exit with 0 here.
     tally.failure().filter(|_| action == Action::Retry).map_or(Ok(()), Err)
+}
+
+/// Prints the node's advice for messages that wait in the topic of retries, with their number. A repeated command does not get it again.
+fn print_advice(counts: &BTreeMap<String, u64>) {
+    for (advice, count) in counts {
+        note(&format!(
+            "note: {} sent to the topic of retries, and {advice}",
+            counted_were(*count, "message")
+        ));
+    }
 }
 
 /// Warns of topics that are read-only, or that these dead letters take above their maximum backlog. The broker has accepted them

@@ -237,3 +237,17 @@ test("the page of a dead letter offers a retry first", async ({ page, cluster })
   await expect(outcome(page)).toHaveText("1 retried");
   expect(await retried(cluster, group)).toEqual(ids);
 });
+
+test("a retry that waits in the topic of retries is no plain success", async ({ page, cluster }) => {
+  const { group, ids } = await make(cluster, 1);
+  // These tests have no client of RocketMQ 4, so the node's answer gets the advice that such a dead letter causes.
+  await page.route("**/dead-letters/retry", async (route) => {
+    const response = await route.fetch();
+    const { results } = await response.json();
+    await route.fulfill({ response, json: { results: results.map((result: object) => ({ ...result, reason: "advice" })) } });
+  });
+  await open(page, cluster, group);
+  await page.getByRole("button", { name: `Retry: ${ids[0]}` }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
+  await expect(outcome(page)).toContainText("1 waits in the consumer group's %RETRY% topic");
+});

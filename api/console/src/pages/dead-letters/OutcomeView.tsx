@@ -1,12 +1,12 @@
 import type { VNode } from "preact";
-import type { ResendResultKind } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { Badge, type Tone } from "../../ui";
-import type { Handling, Outcome } from "./handle";
+import type { Handling, Kind, Outcome } from "./handle";
 
-const TONES: Record<ResendResultKind, Tone> = {
+const TONES: Record<Kind, Tone> = {
   KIND_RESENT: "ok",
+  IN_RETRIES: "warn",
   KIND_ALREADY: "info",
   KIND_DISCARDED: "info",
   KIND_FULL: "warn",
@@ -23,7 +23,7 @@ const TONES: Record<ResendResultKind, Tone> = {
 /** The number of dead letters that were handled, and the reasons for the others. */
 export function OutcomeView(props: { handling: Handling; outcome: Outcome }): VNode | null {
   const t = useText().deadLettersGroup;
-  const kinds = (Object.keys(TONES) as ResendResultKind[]).filter((kind) => props.outcome[kind]);
+  const kinds = (Object.keys(TONES) as Kind[]).filter((kind) => props.outcome[kind]);
   if (kinds.length === 0) return null;
   const success = props.handling === "discard" ? "KIND_DISCARDED" : "KIND_RESENT";
   return (

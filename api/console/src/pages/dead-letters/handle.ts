@@ -1,10 +1,16 @@
 import { deadLetters } from "../../api/calls";
 import { nodeTime } from "../../api/clock";
-import type { DeadLetterPlace, ResendResultKind } from "../../api/types";
+import type { DeadLetterPlace, ResendResult, ResendResultKind } from "../../api/types";
 import type { StepsControl } from "../../ui";
 
+/** IN_RETRIES: the message waits in the topic of retries, which only clients of RocketMQ 4 read by themselves. */
+export type Kind = ResendResultKind | "IN_RETRIES";
+
 /** The number of results, by kind. */
-export type Outcome = Partial<Record<ResendResultKind, number>>;
+export type Outcome = Partial<Record<Kind, number>>;
+
+/** A success has a reason only if its message waits in the topic of retries. */
+export const kindOf = ({ kind, reason }: ResendResult): Kind => (kind === "KIND_RESENT" && reason ? "IN_RETRIES" : kind);
 
 /** retry: for their own consumer group alone. resend: for every consumer group of their topics. */
 export type Handling = "retry" | "resend" | "discard";
@@ -39,7 +45,7 @@ export async function handlePlaces(control: StepsControl, job: Job, letters: rea
   for (let at = 0; at < letters.length && !control.stopped; at += PLACES_MAX) {
     const places = letters.slice(at, at + PLACES_MAX).map(({ queue, offset, dead_lettered_unix_ms }) => ({ queue, offset, dead_lettered_unix_ms }));
     const { results } = await deadLetters[job.handling](job.group, { places });
-    for (const { kind } of results) outcome[kind] = (outcome[kind] ?? 0) + 1;
+    for (const kind of results.map(kindOf)) outcome[kind] = (outcome[kind] ?? 0) + 1;
     job.report({ ...outcome });
   }
 }

@@ -6,7 +6,7 @@ import { useText } from "../../i18n";
 import { Button } from "../../ui";
 import { ConfirmHandling } from "../dead-letters/ConfirmHandling";
 import { PREFIX } from "../dead-letters/counts";
-import type { Handling, Outcome } from "../dead-letters/handle";
+import { kindOf, type Handling, type Outcome } from "../dead-letters/handle";
 import { OutcomeView } from "../dead-letters/OutcomeView";
 
 /** Gives a dead letter to its own consumer group again. Nothing for any other message. */
@@ -20,7 +20,7 @@ export function RetryLetter(props: { message: FoundMessage; onChanged: () => voi
   const places = [{ queue, offset, message_id }];
   const handle = async (handling: Handling) => {
     const { results } = await deadLetters[handling](group, { places });
-    setDone({ handling, outcome: Object.fromEntries(results.map(({ kind }) => [kind, 1])) });
+    setDone({ handling, outcome: Object.fromEntries(results.map((result) => [kindOf(result), 1])) });
     props.onChanged();
   };
   return (

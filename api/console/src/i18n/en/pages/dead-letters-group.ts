@@ -75,6 +75,8 @@ const deadLettersGroup = {
   // Each follows the number of dead letters.
   outcome: {
     KIND_RESENT: (_n: number) => "sent again",
+    IN_RETRIES: (n: number) =>
+      `${form(n, "waits", "wait")} in the consumer group's %RETRY% topic. Only clients of RocketMQ 4 read it by themselves: subscribe other consumers to it`,
     KIND_ALREADY: (n: number) => `${form(n, "was", "were")} retried or sent again before`,
     KIND_DISCARDED: (n: number) => `${form(n, "was", "were")} discarded before`,
     KIND_FULL: (n: number) => `must be retried later: the consumer group has too many unacknowledged messages in ${form(n, "its", "their")} queue`,
