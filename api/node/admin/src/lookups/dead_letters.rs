@@ -268,7 +268,7 @@ fn is_in(topic: &Topic, result: request::ResendResult) -> bool {
 fn in_retries(retries: &Topic, result: request::ResendResult) -> ResendResult {
     let name = &retries.name;
     let reason = format!(
-        "only clients of RocketMQ 4 read topic {name} by themselves: subscribe other consumers to it"
+        "only clients of RocketMQ 4 read topic {name} by themselves: subscribe other clients of this consumer group to it"
     );
     ResendResult { reason, ..wire_result(result) }
 }

@@ -13,7 +13,7 @@ use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::handover::{Cause, DeadLetterCount, LeftBehind, QueueOwed};
 use machine::limits::DELAYED_PAGE_BYTES;
 use machine::mirrors::matches;
-use machine::names::{QueueKey, RaftGroupId, TopicId};
+use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::request::RequestError;
 use machine::rules::keeping::{self, Need};
 use proto::admin::{
@@ -26,6 +26,9 @@ use crate::limits::{INVENTORY_LAGS_AT_ONCE, SOURCE_ELECTION_WAIT_MAX};
 use crate::mirrors::bounds::{check_patterns, check_queues};
 use crate::mirrors::retries;
 use crate::mirrors::source::{id, readable};
+
+/// Names of topics, by consumer group.
+type TopicsRead<'a> = BTreeMap<ConsumerGroupId, BTreeSet<&'a str>>;
 
 /// An inventory while it is taken.
 struct Inventory<'a> {
@@ -68,13 +71,14 @@ pub(crate) async fn read(
         }
     }
     inventory.add_queues(&queues);
-    Box::pin(inventory.add_leased_retries(&queues, deadline)).await;
+    let read = inventory.topics_read(&queues);
+    Box::pin(inventory.add_leased_retries(&queues, &read, deadline)).await;
     inventory.add_other_readers(&queues, deadline).await;
     if let Err(error) = Box::pin(inventory.add_new_groups(&queues, deadline)).await {
         inventory.list("", "", Cause::Unknown(format!("the source cannot list its subscriptions: {error}")));
     }
     inventory.add_behind_spread(deadline).await;
-    inventory.add_dead_letters(&dead_letters, &queues);
+    inventory.add_dead_letters(&dead_letters, &read);
     inventory.add_skipped(Box::pin(broker::ended::skipped(broker, deadline)).await);
     Ok(inventory.answer)
 }
@@ -302,12 +306,31 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    /// Lists the progress in topics of retries that a promotion cannot take over: see [`retries`].
-    async fn add_leased_retries(&mut self, queues: &[(u64, QueueOwed)], deadline: Instant) {
+    /// The requested topics in which each consumer group has a cursor.
+    fn topics_read(&self, queues: &[(u64, QueueOwed)]) -> TopicsRead<'a> {
+        let mut read = TopicsRead::new();
+        for (_, owed) in queues {
+            let topic: &'a Topic = self.topics[&owed.queue.topic];
+            for (reader, _) in owed.readers.iter().filter(|_| !topic.name.starts_with(RETRIES)) {
+                read.entry(*reader).or_default().insert(topic.name.as_str());
+            }
+        }
+        read
+    }
+
+    /// Lists the progress in topics of retries that a promotion cannot take over: see [`retries`]. The retries of a consumer group
+    /// that reads no requested topic stay at the source anyway.
+    async fn add_leased_retries(
+        &mut self,
+        queues: &[(u64, QueueOwed)],
+        read: &TopicsRead<'_>,
+        deadline: Instant,
+    ) {
         let (broker, catalog, mut unfinished) = (self.broker, self.catalog, BTreeMap::new());
         for (_, owed) in queues {
             let topic = self.topics[&owed.queue.topic];
             if let Some(group) = topic.name.strip_prefix(RETRIES).and_then(|name| catalog.consumers.get(name))
+                && read.contains_key(&group.id)
                 && owed.readers.iter().any(|(id, unacked)| *id == group.id && *unacked < owed.end)
             {
                 unfinished.insert(topic.id, (topic, group));
@@ -318,17 +341,16 @@ impl<'a> Inventory<'a> {
             let asked: Vec<_> =
                 some.iter().map(|(topic, group)| broker.cursors(topic, Some(group.id), deadline)).collect();
             for ((topic, group), places) in some.iter().zip(join_all(asked).await) {
-                match places {
-                    Ok(places) => {
-                        let found = places
-                            .iter()
-                            .filter_map(|it| retries::obstacle(&topic.name, &group.name, &it.state));
-                        self.answer.left_behind.extend(found.map(wire_item));
-                    }
-                    Err(error) => {
-                        let why = format!("the source cannot read the progress in {}: {error}", topic.name);
-                        self.list("", &group.name, Cause::Unknown(why));
-                    }
+                let places = places.unwrap_or_else(|error| {
+                    let why = format!("the source cannot read the progress in {}: {error}", topic.name);
+                    self.list("", &group.name, Cause::Unknown(why));
+                    Vec::new()
+                });
+                for origin in &read[&group.id] {
+                    let found = places
+                        .iter()
+                        .filter_map(|it| retries::obstacle(origin, &group.name, &topic.name, &it.state));
+                    self.answer.left_behind.extend(found.map(wire_item));
                 }
             }
         }
@@ -356,11 +378,9 @@ impl<'a> Inventory<'a> {
     }
 
     /// A dead letter without a known origin counts if its consumer group is copied, or reads a requested topic.
-    fn add_dead_letters(&mut self, counts: &[DeadLetterCount], queues: &[(u64, QueueOwed)]) {
-        let readers: BTreeSet<_> =
-            queues.iter().flat_map(|(_, owed)| &owed.readers).map(|(id, _)| *id).collect();
+    fn add_dead_letters(&mut self, counts: &[DeadLetterCount], read: &TopicsRead<'_>) {
         let reads =
-            |group: &str| self.catalog.consumers.get(group).is_some_and(|it| readers.contains(&it.id));
+            |group: &str| self.catalog.consumers.get(group).is_some_and(|it| read.contains_key(&it.id));
         let names: BTreeMap<_, _> =
             self.catalog.topics.values().map(|it| (it.id, it.name.as_str())).collect();
         let mut sums = BTreeMap::new();

@@ -6,17 +6,23 @@
 use machine::handover::{Cause, LeftBehind};
 use machine::request::QueueState;
 
-/// The reason why one offset does not describe the progress in a queue, if there is one.
-pub(super) fn obstacle(topic: &str, group: &str, state: &QueueState) -> Option<LeftBehind> {
+/// The reason why one offset does not describe the progress in a queue of the topic `retries`, if there is one. It stops the promotion
+/// of `topic`, which the consumer group reads. The text must name that topic, because a promotion drops items with the same text.
+pub(super) fn obstacle(topic: &str, group: &str, retries: &str, state: &QueueState) -> Option<LeftBehind> {
     if state.unsettled > 0 && state.settled < state.first {
-        return Some(LeftBehind::new(topic, group, Cause::Deleted(state.retained.clamp(1, state.unsettled))));
+        let count = state.retained.clamp(1, state.unsettled);
+        let text = format!(
+            "consumer group {group} needs {count} retries that retention has removed from {retries}, and they can be of topic \
+             {topic}: let its consumers acknowledge them at the source"
+        );
+        return Some(LeftBehind { text, ..LeftBehind::new(topic, group, Cause::Deleted(count)) });
     }
     let without_message = state.gone.unsettled.saturating_sub(state.gone.unread);
     let finished = state.next.saturating_sub(state.settled).saturating_sub(state.unsettled + without_message);
     (finished > 0).then(|| {
         let text = format!(
-            "consumer group {group} would get {finished} finished retries again, because an earlier one in topic {topic} is \
-             unacknowledged: let its consumers finish that one at the source, or accept the repeats with --now"
+            "consumer group {group} can get up to {finished} finished retries of topic {topic} again, because an earlier one in \
+             {retries} is unacknowledged: let its consumers finish that one at the source, or accept the repeats with --now"
         );
         LeftBehind { text, ..LeftBehind::new(topic, group, Cause::Unacked) }
     })
@@ -38,7 +44,7 @@ mod tests {
             ((4, 3, 6, 3), Some("deleted")),
         ] {
             let state = QueueState { first, end: 9, settled, next, unsettled, ..QueueState::default() };
-            let found = obstacle("%RETRY%g", "g", &state);
+            let found = obstacle("jobs", "g", "%RETRY%g", &state);
             assert_eq!(found.as_ref().map(|item| item.kind.as_str()), expected, "{state:?}");
         }
     }
