@@ -121,7 +121,11 @@ fn dead_letters_are_exported_retried_and_discarded(node: &Node) {
     let [retried, discarded] = [0, 1].map(|at| sent[at]["message_id"].as_str().unwrap());
     node.run("receive orders -g shipping --max 2");
     node.fails(3, "dlq export billing --out letters.jsonl", "no dead letters");
-    node.run("receive orders -g billing --max 2 --nack");
+    // One command reports its failures side by side, so their dead letters could have either order.
+    for id in [retried, discarded] {
+        node.run("receive orders -g billing --nack");
+        node.shows("dlq list billing", id);
+    }
 
     let listed = node.shows("dlq list billing", discarded);
     assert!(listed.ends_with(&format!("  ledgermq dlq retry billing --id {retried}\n")), "{listed}");
