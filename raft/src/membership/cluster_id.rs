@@ -51,8 +51,8 @@ impl Membership {
         while ticks.next().await {
             if let Some(id) = self.current_cluster_id() {
                 self.router.peers.runs().set_cluster(id);
-                if self.members.identity().cluster_id != Some(id) {
-                    self.note(|identity| identity.cluster_id = Some(id));
+                if self.identity.get().cluster_id != Some(id) {
+                    self.identity.note(|identity| identity.cluster_id = Some(id));
                 }
                 self.router.cluster_id.set(id).expect("only this task sets the id, once");
                 return;

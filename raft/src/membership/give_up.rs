@@ -197,8 +197,8 @@ impl Membership {
     /// Takes this node's replicas of retired broker groups out of service. Their data stays.
     pub(super) fn retire_replicas(&self) {
         for group in self.router.groups.open().filter(|group| self.router.is_retired(group.id)) {
-            if self.members.identity().leaving.contains(&group.id) {
-                self.note(|identity| {
+            if self.identity.get().leaving.contains(&group.id) {
+                self.identity.note(|identity| {
                     identity.leaving.remove(&group.id);
                 });
             }
@@ -235,7 +235,7 @@ impl Membership {
             }
         };
         // A node without a cluster has no earlier data.
-        if self.members.identity().unfounded || self.router.unless_stopped(confirmed).await.is_some() {
+        if self.identity.get().unfounded || self.router.unless_stopped(confirmed).await.is_some() {
             self.retire_replicas();
             let _ = self.router.groups.checked.set(());
         }

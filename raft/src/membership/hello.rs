@@ -64,7 +64,7 @@ impl Membership {
                 if caller.id == NodeId(hello.node) && !planted(PlantedBug::AddressNotLearned) =>
             {
                 learn_address(hello);
-                self.members.heard_from(caller, &self.router.catalog.latest());
+                self.addresses.heard_from(caller, &self.router.catalog.latest());
             }
             // A node that was left over from an earlier cluster has no leader.
             (Err(Rejection::OtherCluster), Some(caller))
@@ -72,7 +72,7 @@ impl Membership {
                     && hello.has_leader
                     && hello.called_name == self.router.own().name =>
             {
-                self.members.heard_from_rival(caller.peer);
+                self.rival.heard_from(caller.peer);
             }
             _ => {}
         }

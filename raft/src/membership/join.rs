@@ -58,9 +58,9 @@ impl Membership {
         let mut ticks = self.router.ticks(LOOK_AGAIN_EVERY);
         loop {
             if !self.reports.has_joined() {
-                if self.members.identity().joined {
+                if self.identity.get().joined {
                     self.reports.set_joined(false);
-                    self.note(|identity| identity.joined = false);
+                    self.identity.note(|identity| identity.joined = false);
                 }
                 self.join_groups().await;
             }
@@ -92,12 +92,12 @@ impl Membership {
         }
         // Deletes the old data first: a node that has joined does not run this again.
         let catalog = self.router.catalog.latest();
-        let tag = self.members.identity().tag;
+        let tag = self.identity.get().tag;
         if let Err(error) = former::delete_replaced(&identity::former(&self.setup.data), tag, &catalog) {
             tracing::warn!(%error, "cannot delete the data from before this node was removed");
         }
         self.reports.set_joined(true);
-        self.note(|identity| identity.joined = true);
+        self.identity.note(|identity| identity.joined = true);
         tracing::info!(node = %self.router.id, "joined: this node has its replicas and votes");
     }
 

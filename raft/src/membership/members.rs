@@ -1,9 +1,7 @@
 //! The nodes of the cluster, as far as this node knows: from its start, from `meta`, and from their calls.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use decisions::{called_members, new_tickets};
@@ -18,23 +16,16 @@ use crate::group::rejoin::Loss;
 use crate::group::{Group, GroupSetup};
 use crate::latest::{Latest, TakeLatest};
 use crate::membership::Membership;
-use crate::membership::identity::Identity;
 use crate::peers::watch::PeerWatch;
 
 /// How often to check whether a moved replica may be deleted.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// A rival counts for this long after its last call. It calls several times a second.
-const RIVAL_FOR: Duration = Duration::from_secs(5);
 
 /// Peers as they introduced themselves, each with the address that the catalog had for it at that time.
 type Callers = BTreeMap<NodeId, (NodeInfo, Option<String>)>;
 
-/// The identity of this node, and the addresses of peers that the catalog does not have.
-pub(crate) struct Members {
-    // Locks for data that is seldom read and rarely changes. Never locked across an await.
-    identity: RwLock<Identity>,
-    /// Locked while the identity is changed and written, so that the last change is also the last one on disk.
-    writing: Mutex<()>,
+/// The addresses of peers that the catalog does not have.
+pub(super) struct Addresses {
     /// The members with ids in the configuration, or the founders of a cluster that was restored with seeds. Their addresses
     /// replace those in `meta`: after a restore from a backup, `meta` has the addresses of the old cluster.
     configured: Vec<NodeInfo>,
@@ -42,24 +33,15 @@ pub(crate) struct Members {
     callers: Mutex<Callers>,
     /// Notified when a peer has called.
     called: Notify,
-    /// The address of a node of another cluster that expects this node as its member, and when it last called.
-    rival: Mutex<Option<(String, Instant)>>,
 }
 
-impl Members {
-    pub(crate) fn new(identity: Identity, configured: Vec<NodeInfo>) -> Members {
-        Members {
-            identity: RwLock::new(identity),
-            writing: Mutex::default(),
-            configured,
-            callers: Mutex::default(),
-            called: Notify::new(),
-            rival: Mutex::default(),
-        }
+impl Addresses {
+    pub(super) fn new(configured: Vec<NodeInfo>) -> Addresses {
+        Addresses { configured, callers: Mutex::default(), called: Notify::new() }
     }
 
     /// Records the hello of an admitted peer.
-    pub(crate) fn heard_from(&self, caller: NodeInfo, catalog: &Catalog) {
+    pub(super) fn heard_from(&self, caller: NodeInfo, catalog: &Catalog) {
         let listed = catalog.nodes.get(&caller.id).map(|info| info.peer.clone());
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if callers.len() < NODES_MAX || callers.contains_key(&caller.id) {
@@ -76,58 +58,6 @@ impl Members {
                 && !catalog.removed_nodes.contains(id)
         });
         callers.values().map(|(caller, _)| caller.clone()).collect()
-    }
-
-    /// Records the call of a running cluster of the same name that expects this node as its member. It may be a test with a
-    /// copy of the data. Or one of the two clusters was founded while the nodes of the other one were down, or this node has the
-    /// volume of an earlier installation.
-    pub(crate) fn heard_from_rival(&self, address: String) {
-        if self.rival().is_none() {
-            tracing::warn!(%address, "rejecting a node of another cluster of the same name, which expects this node as its member");
-        }
-        *self.rival.lock().unwrap_or_else(PoisonError::into_inner) = Some((address, Instant::now()));
-    }
-
-    /// The address of such a cluster, while it calls.
-    pub(crate) fn rival(&self) -> Option<String> {
-        let rival = self.rival.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        rival.filter(|(_, called)| called.elapsed() < RIVAL_FOR).map(|(address, _)| address)
-    }
-
-    pub(crate) fn identity(&self) -> Identity {
-        self.identity.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// See [`Identity::original`].
-    pub(crate) fn original(&self) -> BTreeSet<NodeId> {
-        self.identity.read().unwrap_or_else(PoisonError::into_inner).original.clone()
-    }
-
-    /// Changes the identity, and writes it into the data directory.
-    ///
-    /// # Errors
-    /// If it cannot be written. The change still applies to this process, and the next change writes it, too.
-    pub(crate) fn note(&self, data: &Path, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
-        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = {
-            let mut identity = self.identity.write().unwrap_or_else(PoisonError::into_inner);
-            change(&mut identity);
-            identity.clone()
-        };
-        changed.write(data)
-    }
-
-    /// Changes the identity only if the change can be written.
-    ///
-    /// # Errors
-    /// If it cannot be written.
-    pub(crate) fn note_durably(&self, data: &Path, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
-        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut changed = self.identity();
-        change(&mut changed);
-        changed.write(data)?;
-        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = changed;
-        Ok(())
     }
 }
 
@@ -187,7 +117,7 @@ impl Membership {
             tokio::select! {
                 () = self.router.stopped() => return,
                 () = tokio::time::sleep(ASK_AGAIN), if again => {}
-                () = self.members.called.notified() => {}
+                () = self.addresses.called.notified() => {}
                 changed = catalog.changed() => if changed.is_err() { return },
             }
         }
@@ -203,8 +133,8 @@ impl Membership {
     fn follow(&self, catalog: &Catalog, removed: Option<&BTreeSet<NodeId>>, watch: &PeerWatch) {
         let known = self.router.nodes();
         let own = self.for_catalog(self.router.own());
-        let callers = self.members.callers(catalog);
-        let mut configured = self.members.configured.clone();
+        let callers = self.addresses.callers(catalog);
+        let mut configured = self.addresses.configured.clone();
         // An empty replica replays old catalogs. In a restored cluster they have the addresses of the original under the same ids.
         if self
             .router
@@ -213,13 +143,13 @@ impl Membership {
             .is_some_and(|meta| meta.recovery.loss() == Some(Loss::Everything))
         {
             let is_given = |info: &&NodeInfo| {
-                info.incarnation != 0 && !self.members.configured.iter().any(|it| it.id == info.id)
+                info.incarnation != 0 && !self.addresses.configured.iter().any(|it| it.id == info.id)
             };
             configured.extend(known.iter().filter(is_given).cloned());
         }
         let members = merged(&known, &callers, &configured, &own, catalog, removed);
         assert!(members.contains(&own), "node {} is not among its members {members:?}", own.id);
-        let identity = self.members.identity();
+        let identity = self.identity.get();
         // With fixed ids, a node of this cluster can get the id of a node of the original.
         let original = &identity.original - &callers.iter().map(|info| info.id).collect();
         if *known != members || original != identity.original {
@@ -233,7 +163,7 @@ impl Membership {
             || identity.unregistered.iter().any(is_registered)
             || identity.is_below(catalog.feature_level)
         {
-            self.note(|identity| {
+            self.identity.note(|identity| {
                 identity.note_level(catalog.feature_level);
                 identity.members = members;
                 identity.original = original;
@@ -252,7 +182,7 @@ impl Membership {
         // The number of a broker group that was given up is not in the list, and has an empty placement.
         let is_remote = |group: &RaftGroupId| !catalog.is_in_placement(self.router.id, *group);
         let remote_groups: BTreeSet<RaftGroupId> = (1..=newest).map(RaftGroupId).filter(is_remote).collect();
-        let identity = self.members.identity();
+        let identity = self.identity.get();
         // A catalog that does not list all broker groups yet does not have their placements either.
         let is_old = newest < identity.broker_groups;
         if is_old || (newest == identity.broker_groups && remote_groups == identity.remote_groups) {
@@ -260,7 +190,7 @@ impl Membership {
         }
         let is_catching_up =
             self.router.groups.get(RaftGroupId::META).is_none_or(|meta| meta.recovery.vote_lost());
-        self.note(|identity| {
+        self.identity.note(|identity| {
             identity.tickets.extend(new_tickets(
                 self.router.id,
                 identity.broker_groups,
@@ -275,17 +205,9 @@ impl Membership {
 
     /// Handles the removal of this node by the cluster: records it, and stops the node. It never returns with the same id.
     pub(crate) fn was_removed(&self) {
-        if !self.members.identity().removed {
-            self.note(|identity| identity.removed = true);
+        if !self.identity.get().removed {
+            self.identity.note(|identity| identity.removed = true);
             self.router.failure.tell(format!("the cluster removed this node (node {})", self.router.id));
-        }
-    }
-
-    /// Changes the identity, and writes it.
-    pub(super) fn note(&self, change: impl FnOnce(&mut Identity)) {
-        if let Err(error) = self.members.note(&self.setup.data, change) {
-            // The change applies to this process, and the next change writes it again.
-            tracing::error!(%error, "cannot write node.json");
         }
     }
 
@@ -393,14 +315,10 @@ mod tests {
         let known = [info(1, "a"), info(2, "b")];
         let with =
             |peer| Catalog { nodes: BTreeMap::from([(NodeId(2), info(2, peer))]), ..Catalog::default() };
-        let identity = serde_json::json!({
-            "version": 1, "cluster": "c", "node": 1, "incarnation": 1, "tag": 1, "founder": true, "settled": true,
-            "removed": false, "broker_groups": 1, "members": [],
-        });
-        let members = Members::new(serde_json::from_value(identity).unwrap(), Vec::new());
-        members.heard_from(info(2, "called"), &with("b"));
+        let addresses = Addresses::new(Vec::new());
+        addresses.heard_from(info(2, "called"), &with("b"));
         let second =
-            |catalog| merged(&known, &members.callers(&catalog), &[], &known[0], &catalog, None).remove(1);
+            |catalog| merged(&known, &addresses.callers(&catalog), &[], &known[0], &catalog, None).remove(1);
         assert_eq!(second(with("b")).peer, "called");
         assert_eq!(second(with("later")).peer, "later");
     }

@@ -13,6 +13,7 @@ pub(crate) mod founders;
 pub(crate) mod give_up;
 pub(crate) mod hello;
 pub(crate) mod identity;
+mod identity_file;
 pub(crate) mod join;
 pub(crate) mod leadership;
 pub(crate) mod lost;
@@ -25,6 +26,7 @@ pub(crate) mod rejoin;
 pub(crate) mod removal;
 pub(crate) mod replica_start;
 pub(crate) mod replicas;
+mod rival;
 pub(crate) mod runs;
 pub(crate) mod stamps;
 pub(crate) mod successors;
@@ -41,7 +43,10 @@ use machine::names::ClusterId;
 use tokio::time::Instant;
 
 use crate::group::GroupSetup;
-use crate::membership::members::Members;
+use crate::membership::identity::Identity;
+use crate::membership::identity_file::IdentityFile;
+use crate::membership::members::Addresses;
+use crate::membership::rival::Rival;
 use crate::options::NodeOptions;
 use crate::reports::Reports;
 use crate::requests::Requests;
@@ -50,7 +55,9 @@ use crate::tls::PeerTls;
 
 /// Nodes, replicas, votes and leaderships.
 pub struct Membership {
-    members: Members,
+    identity: Arc<IdentityFile>,
+    addresses: Addresses,
+    rival: Rival,
     /// The setup of a new replica, except for its id.
     setup: GroupSetup,
     /// The size of segments before it was fitted to this node's disk.
@@ -70,20 +77,21 @@ pub struct Membership {
 impl Membership {
     pub(crate) fn new(
         options: &NodeOptions,
-        router: &Arc<Router>,
-        requests: &Arc<Requests>,
         reports: &Arc<Reports>,
-        members: Members,
+        identity: Identity,
+        configured: Vec<NodeInfo>,
         setup: GroupSetup,
         configured_segment_bytes: u64,
     ) -> Membership {
-        let identity = members.identity();
+        let Reports { router, requests, .. } = &**reports;
         assert_eq!(identity.node, router.id, "the identity belongs to another node");
         assert!(setup.catalog.is_none(), "only meta may write the catalog");
-        router.set_remote_groups(identity.remote_groups);
+        router.set_remote_groups(identity.remote_groups.clone());
         reports.set_joined(identity.joined);
         Membership {
-            members,
+            identity: Arc::new(IdentityFile::new(identity, setup.data.clone())),
+            addresses: Addresses::new(configured),
+            rival: Rival::default(),
             setup,
             configured_segment_bytes,
             seeds: options.seeds.clone(),
@@ -121,12 +129,12 @@ impl Membership {
 
     /// The same without the nodes that a restored cluster has only from its backup.
     pub fn own_members(&self) -> Vec<NodeInfo> {
-        decisions::called_members(&self.router.nodes(), &self.members.original())
+        decisions::called_members(&self.router.nodes(), &self.identity.original())
     }
 
     /// Whether the cluster has removed this node.
     pub fn is_removed(&self) -> bool {
-        self.members.identity().removed
+        self.identity.get().removed
     }
 
     /// Whether this node has finished joining: it has its replicas and votes.

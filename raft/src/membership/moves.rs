@@ -307,7 +307,7 @@ impl Membership {
                 continue;
             };
             tracing::info!(group = %id, "replica moved to another node: deleting its data at the next start");
-            self.note(|identity| {
+            self.identity.note(|identity| {
                 identity.leaving.insert(id);
             });
             group.set_moved(true);
@@ -318,7 +318,7 @@ impl Membership {
     /// Takes back a replica that had moved to another node. Its leader sends the missing entries.
     pub(super) fn take_back(&self, group: &Group) {
         // This comes first: a replica that is about to get a vote must not be deleted at the next start.
-        let noted = self.members.note(&self.setup.data, |identity| {
+        let noted = self.identity.try_note(|identity| {
             identity.leaving.remove(&group.id);
         });
         match noted {

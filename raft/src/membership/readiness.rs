@@ -26,7 +26,7 @@ impl Membership {
 
     fn yields_to_rival(&self) -> bool {
         let meta = self.router.groups.get(RaftGroupId::META);
-        let identity = self.members.identity();
+        let identity = self.identity.get();
         // A backup also has the nodes of its original, which were never peers of this node.
         let has_removed =
             identity.restored.is_empty() && !self.router.catalog.latest().removed_nodes.is_empty();
@@ -38,7 +38,7 @@ impl Membership {
 
     async fn readiness(&self) -> Result<(), NotReady> {
         self.router.peers.runs().tag().ok_or(NotReady::NotFounded)?;
-        if let Some(address) = self.members.rival().filter(|_| self.yields_to_rival()) {
+        if let Some(address) = self.rival.address().filter(|_| self.yields_to_rival()) {
             return Err(NotReady::Rival(address));
         }
         let catalog = self.router.catalog.latest();

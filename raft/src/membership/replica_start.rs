@@ -42,8 +42,8 @@ impl Membership {
             if let Some(founders) = &founders {
                 self.found_group(&group, founders).await;
             }
-            if self.members.identity().tickets.contains_key(&group.id) {
-                self.note(|identity| drop(identity.tickets.remove(&group.id)));
+            if self.identity.get().tickets.contains_key(&group.id) {
+                self.identity.note(|identity| drop(identity.tickets.remove(&group.id)));
             }
             let mut losses = group.recovery.changes();
             if founders.is_none() {
@@ -107,7 +107,7 @@ impl Membership {
 
     /// The first voters of a Raft group, if this node may found it.
     async fn ticket(&self, group: &Group) -> Option<Vec<NodeInfo>> {
-        let voters = match self.members.identity().tickets.remove(&group.id) {
+        let voters = match self.identity.get().tickets.remove(&group.id) {
             None if planted(PlantedBug::EmptyReplicaFounds) => return self.inferred_founders(group).await,
             ticket => ticket?,
         };

@@ -248,7 +248,7 @@ impl Membership {
                  ask their peers before they vote again"
             );
         }
-        self.note(|identity| identity.tickets.clear());
+        self.identity.note(|identity| identity.tickets.clear());
         groups().for_each(|group| self.doubt(group));
     }
 

@@ -101,7 +101,7 @@ impl Membership {
             return Err(format!("it reads up to feature level {}", self.reads_up_to));
         }
         self.announcements.fetch_add(1, Ordering::SeqCst);
-        let noted = self.members.note_durably(&self.setup.data, |identity| identity.note_level(level));
+        let noted = self.identity.note_durably(|identity| identity.note_level(level));
         noted.map_err(|error| format!("cannot write node.json: {error}"))
     }
 
@@ -112,13 +112,13 @@ impl Membership {
             if self.router.unless_stopped(sleep(RAISE_AWAITED)).await.is_none() {
                 return;
             }
-            if !self.members.identity().is_above(self.router.catalog.latest().feature_level) {
+            if !self.identity.get().is_above(self.router.catalog.latest().feature_level) {
                 continue;
             }
             // A cluster without broker groups is new, and raises its level without an announcement.
             let confirmed = self.router.unless_stopped(self.requests.catalog_for_deletion()).await;
             if matches!(confirmed, Some(Ok(confirmed)) if !confirmed.catalog.groups.is_empty()) {
-                self.note(|identity| {
+                self.identity.note(|identity| {
                     if self.announcements.load(Ordering::SeqCst) == announcements {
                         identity.lower_to(self.router.catalog.latest().feature_level);
                     }
@@ -168,7 +168,7 @@ impl Membership {
         if self.reads_up_to <= now {
             return true;
         }
-        let of_silent = self.members.identity().founders_level.filter(|_| has_waited);
+        let of_silent = self.identity.get().founders_level.filter(|_| has_waited);
         let Ok(level) = self.read_by_all(None, of_silent).await else { return has_waited };
         if level <= now {
             return true;

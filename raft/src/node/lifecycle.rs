@@ -17,7 +17,6 @@ use crate::group::snapshot::pace::Pace;
 use crate::group::{Group, GroupSetup};
 use crate::latest::Latest;
 use crate::limits::PEER_EVENTS_QUEUED_MAX;
-use crate::membership::members::Members;
 use crate::membership::{Membership, cluster_id, hello, identity, runs, stamps, unfinished_restore};
 use crate::node::{Node, Rooms, server};
 use crate::options::NodeOptions;
@@ -93,16 +92,8 @@ pub(crate) async fn start(mut options: NodeOptions, data_lock: DataLock) -> Resu
     let router = Arc::new(Router::new(&options, &setup, groups, data_lock));
     let requests = Arc::new(Requests::new(&options, &router));
     let reports = Arc::new(Reports::new(&options, &router, &requests));
-    let members = Members::new(identity, configured);
-    let membership = Arc::new(Membership::new(
-        &options,
-        &router,
-        &requests,
-        &reports,
-        members,
-        setup,
-        configured_segment_bytes,
-    ));
+    let membership =
+        Arc::new(Membership::new(&options, &reports, identity, configured, setup, configured_segment_bytes));
     let duties = Arc::new(Duties::new(&options, &router, &requests, &reports, &membership));
     duties.resume_clock();
     let rooms = Rooms { edge: OnceLock::new(), duties, membership, reports, requests, router };

@@ -28,7 +28,7 @@ impl Membership {
 
     /// Founds the cluster or enters it, unless this node belongs to it already.
     pub(crate) async fn found_cluster(&self) {
-        let (own, identity) = (self.router.own(), self.members.identity());
+        let (own, identity) = (self.router.own(), self.identity.get());
         if !identity.unfounded {
             return;
         }
@@ -57,7 +57,7 @@ impl Membership {
         let original =
             answers.into_iter().filter_map(|answer| answer.said.ok()).flat_map(|reply| reply.original);
         // No other node may hear of a founding that this one could forget.
-        let noted = self.members.note_durably(&self.setup.data, |identity| {
+        let noted = self.identity.note_durably(|identity| {
             (identity.unfounded, identity.tag) = (false, tag);
             (identity.unregistered, identity.tickets) = (unregistered, tickets);
             identity.founders_level = (level > 0).then_some(FeatureLevel(level));

@@ -32,7 +32,7 @@ struct JoinService {
 impl JoinService {
     /// The founders of this restored cluster, if the caller is one of them.
     fn founders(&self, caller: Option<&Member>) -> Vec<Member> {
-        let founders = self.node.members.identity().restored;
+        let founders = self.node.identity.get().restored;
         let is_caller = |info: &NodeInfo| caller.is_some_and(|from| from.incarnation == info.incarnation);
         match founders.iter().any(is_caller) {
             true => founders.iter().map(to_member).collect(),
@@ -74,9 +74,9 @@ impl JoinService {
             node: own.id.0,
             tag,
             members: members.iter().map(to_member).collect(),
-            broker_groups: groups.max(node.members.identity().broker_groups),
+            broker_groups: groups.max(node.identity.get().broker_groups),
             not_held: node.router.catalog.latest().placements.keys().map(|group| group.0).collect(),
-            original: node.members.identity().original.iter().map(|id| id.0).collect(),
+            original: node.identity.get().original.iter().map(|id| id.0).collect(),
         })
     }
 }
@@ -93,7 +93,7 @@ impl Entrance for JoinService {
         if !refusal.is_empty() {
             return Ok(Response::new(IntroduceResponse { refusal, ..IntroduceResponse::default() }));
         }
-        let identity = self.node.members.identity();
+        let identity = self.node.identity.get();
         let is_caller = |info: &NodeInfo| {
             request.from.as_ref().is_some_and(|from| from.id == info.id.0 && from.peer == info.peer)
         };
