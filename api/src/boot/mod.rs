@@ -120,7 +120,7 @@ pub async fn run(
                          joins as a new node"
                     ))
                 }
-                false if node.cluster().is_outdated() => Failure::Failed(format!("the node stopped: {reason}")),
+                false if node.cluster().upgrades().is_outdated() => Failure::Failed(format!("the node stopped: {reason}")),
                 false if node.has_lost_data() => Failure::Disk(format!("the node stopped: {reason}")),
                 false => Failure::Disk(format!(
                     "the node stopped: {reason}. Nothing acknowledged is lost: check the disk, then start the node again"

@@ -39,7 +39,7 @@ pub(crate) fn in_tables(meta: &Group) -> Option<ClusterId> {
 
 impl Membership {
     /// Sets this node's `cluster_id`. Creates the id if this node leads `meta`.
-    pub(crate) async fn find_cluster_id(self: Arc<Self>) {
+    pub(super) async fn find_cluster_id(self: Arc<Self>) {
         let mut catalog = self.router.catalog.clone();
         let allowed = async {
             let _ = catalog.wait_for(|catalog| catalog.feature_level >= FeatureLevel::CLUSTER_ID).await;

@@ -214,7 +214,7 @@ impl Membership {
 
     /// Lets the broker groups serve once a quorum of `meta` has confirmed the catalog, however long that takes: see
     /// [`crate::routing::Router::may_serve`].
-    pub(crate) async fn catch_up_with_retirements(self: Arc<Self>) {
+    pub(super) async fn catch_up_with_retirements(self: Arc<Self>) {
         let confirmed = async {
             let mut reminder = Reminder::new();
             while self.requests.confirmed_catalog(Instant::now() + CONFIRM_WITHIN).await.is_err() {

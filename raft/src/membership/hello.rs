@@ -82,7 +82,7 @@ impl Membership {
     /// While a peer does not answer, greets the seeds and the peers of peers that are at no known address. If this node and a peer
     /// both have new addresses, neither can call the other. The same holds for new IP addresses that the DNS does not have yet, so
     /// this node also greets `any_node`.
-    pub(crate) async fn greet_new_addresses(self: Arc<Self>, watch: PeerWatch, any_node: Option<String>) {
+    pub(super) async fn greet_new_addresses(self: Arc<Self>, watch: PeerWatch, any_node: Option<String>) {
         let mut ticks = self.router.ticks(GREET_EVERY);
         let mut turn = 0;
         while ticks.next().await {

@@ -54,7 +54,7 @@ pub(crate) fn is_caught_up(status: &GroupStatus, node: NodeId) -> bool {
 
 impl Membership {
     /// Joins the cluster whenever this node has not finished that, until it stops.
-    pub(crate) async fn stay_joined(self: Arc<Self>) {
+    pub(super) async fn stay_joined(self: Arc<Self>) {
         let mut ticks = self.router.ticks(LOOK_AGAIN_EVERY);
         loop {
             if !self.reports.has_joined() {

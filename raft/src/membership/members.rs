@@ -16,6 +16,7 @@ use crate::group::rejoin::Loss;
 use crate::group::{Group, GroupSetup};
 use crate::latest::{Latest, TakeLatest};
 use crate::membership::Membership;
+use crate::membership::bootstrap::founding::until_founded;
 use crate::peers::watch::PeerWatch;
 
 /// How often to check whether a moved replica may be deleted.
@@ -101,9 +102,9 @@ fn merged(
 
 impl Membership {
     /// Follows the nodes and Raft groups in the catalog until the node stops. `opened` gets each new replica.
-    pub(crate) async fn follow_catalog(self: Arc<Self>, watch: PeerWatch, opened: impl Fn(&Group)) {
+    pub(super) async fn follow_catalog(self: Arc<Self>, watch: PeerWatch, opened: impl Fn(&Group)) {
         let mut catalog = self.router.catalog.clone();
-        if self.router.unless_stopped(self.until_founded()).await.is_none() {
+        if self.router.unless_stopped(until_founded(&self.router)).await.is_none() {
             return;
         }
         watch.begin(self.router.peers.ids());

@@ -35,40 +35,35 @@ pub(crate) mod upgrade;
 pub(crate) mod voters;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use machine::catalog::NodeInfo;
-use machine::features::FeatureLevel;
 use machine::names::ClusterId;
 use tokio::time::Instant;
 
-use crate::group::GroupSetup;
+use crate::group::{Group, GroupSetup};
+use crate::membership::bootstrap::founding::found_cluster;
 use crate::membership::identity::Identity;
 use crate::membership::identity_file::IdentityFile;
 use crate::membership::members::Addresses;
 use crate::membership::rival::Rival;
+use crate::membership::upgrade::Upgrades;
 use crate::options::NodeOptions;
+use crate::peers::watch::PeerWatch;
 use crate::reports::Reports;
 use crate::requests::Requests;
 use crate::routing::{Reply, Router};
-use crate::tls::PeerTls;
 
 /// Nodes, replicas, votes and leaderships.
 pub struct Membership {
     identity: Arc<IdentityFile>,
     addresses: Addresses,
     rival: Rival,
+    upgrades: Arc<Upgrades>,
     /// The setup of a new replica, except for its id.
     setup: GroupSetup,
     /// The size of segments before it was fitted to this node's disk.
     configured_segment_bytes: u64,
     seeds: Vec<String>,
-    tls: PeerTls,
-    /// Number of broker groups that a new cluster starts with.
-    broker_groups: u32,
-    reads_up_to: FeatureLevel,
-    /// The number of raises of the feature level that were announced to this process.
-    announcements: AtomicU64,
     router: Arc<Router>,
     requests: Arc<Requests>,
     reports: Arc<Reports>,
@@ -88,25 +83,54 @@ impl Membership {
         assert!(setup.catalog.is_none(), "only meta may write the catalog");
         router.set_remote_groups(identity.remote_groups.clone());
         reports.set_joined(identity.joined);
+        let identity = Arc::new(IdentityFile::new(identity, setup.data.clone()));
         Membership {
-            identity: Arc::new(IdentityFile::new(identity, setup.data.clone())),
+            upgrades: Arc::new(Upgrades::new(options.reads_up_to, identity.clone(), reports.clone())),
+            identity,
             addresses: Addresses::new(configured),
             rival: Rival::default(),
             setup,
             configured_segment_bytes,
             seeds: options.seeds.clone(),
-            tls: options.tls.clone(),
-            broker_groups: options.broker_groups,
-            reads_up_to: options.reads_up_to,
-            announcements: AtomicU64::new(0),
             router: router.clone(),
             requests: requests.clone(),
             reports: reports.clone(),
         }
     }
 
+    /// Starts the background tasks. `is_trusted`: an operator has vouched for the data directory. `run_group` gets each replica
+    /// once: those that are open now, and later ones when they open.
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        options: &NodeOptions,
+        watch: PeerWatch,
+        is_trusted: bool,
+        run_group: impl Fn(&Group) + Send + Sync + 'static,
+    ) {
+        let router = &self.router;
+        router.spawn(self.clone().catch_up_with_retirements());
+        let founding = found_cluster(options.clone(), router.clone(), self.identity.clone());
+        let stoppable = router.clone();
+        router.spawn(async move { _ = stoppable.unless_stopped(founding).await });
+        router.spawn(self.clone().follow_runs(is_trusted));
+        router.spawn(self.clone().greet_new_addresses(watch.clone(), options.tuning.any_node.clone()));
+        // This comes before any further group can open. Otherwise such a group would get its tasks twice.
+        router.groups.open().for_each(&run_group);
+        router.spawn(self.clone().follow_catalog(watch, run_group));
+        router.spawn(self.clone().register(options.broker_groups));
+        router.spawn(self.clone().find_cluster_id());
+        router.spawn(self.upgrades.clone().stop_if_outdated());
+        router.spawn(self.upgrades.clone().forget_failed_raises());
+        router.spawn(self.clone().stay_joined());
+    }
+
+    /// The feature levels of this node and of its cluster.
+    pub fn upgrades(&self) -> &Upgrades {
+        &self.upgrades
+    }
+
     /// The cluster's id: random, and different even in a cluster that was restored from a backup of this one. It does not
-    /// change while a node runs. `None` below the feature level [`FeatureLevel::CLUSTER_ID`], and in the first moments
+    /// change while a node runs. `None` below the feature level `CLUSTER_ID`, and in the first moments
     /// after a start.
     pub fn id(&self) -> Option<ClusterId> {
         self.router.cluster_id.get().copied()
@@ -115,7 +139,7 @@ impl Membership {
     /// The cluster's id. Waits for it until the deadline: a node does not know it in the first moments after a start.
     ///
     /// # Errors
-    /// [`machine::request::Rejection::Invalid`] below the feature level [`FeatureLevel::CLUSTER_ID`], and
+    /// [`machine::request::Rejection::Invalid`] below the feature level `CLUSTER_ID`, and
     /// [`RequestError::NoLeader`] if the id was not known at the deadline.
     #[inline(never)]
     pub fn known_id(&self, deadline: Instant) -> Reply<'_, ClusterId> {

@@ -24,9 +24,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const FOUNDING_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 impl Membership {
-    /// Registers this node with `meta` and, once, the broker groups.
-    pub(crate) async fn register(self: Arc<Self>) {
-        let brokers: Vec<RaftGroupId> = (1..=self.broker_groups).map(RaftGroupId).collect();
+    /// Registers this node with `meta` and, once, the `broker_groups` that a new cluster starts with.
+    pub(super) async fn register(self: Arc<Self>, broker_groups: u32) {
+        let brokers: Vec<RaftGroupId> = (1..=broker_groups).map(RaftGroupId).collect();
         let mut catalog = self.router.catalog.clone();
         let mut leads_since = None;
         while !self.router.is_stopping() {
@@ -55,7 +55,8 @@ impl Membership {
                 true => Some(MetaAction::RegisterNode(own)),
                 false if self.leads_meta() => {
                     let since: Instant = *leads_since.get_or_insert_with(Instant::now);
-                    let is_due = self.begin_at_newest_level(since.elapsed() >= FOUNDERS_WAIT, deadline).await;
+                    let is_due =
+                        self.upgrades.begin_at_newest_level(since.elapsed() >= FOUNDERS_WAIT, deadline).await;
                     if is_due {
                         self.create_cluster_id(deadline).await;
                     }

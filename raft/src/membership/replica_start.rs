@@ -18,6 +18,7 @@ use crate::group::Group;
 use crate::group::rejoin::Loss;
 use crate::latest::Latest;
 use crate::membership::Membership;
+use crate::membership::bootstrap::founding::until_founded;
 use crate::routing::cluster::located;
 
 /// If the first leader of a Raft group has not initialized it after this time, another founder does.
@@ -37,7 +38,7 @@ impl Membership {
     /// Runs until the node stops: founds the Raft group, and gets the replica its vote whenever it has lost that.
     pub(crate) async fn start_replica(self: Arc<Self>, group: Group) {
         let work = async {
-            self.until_founded().await;
+            until_founded(&self.router).await;
             let founders = self.ticket(&group).await;
             if let Some(founders) = &founders {
                 self.found_group(&group, founders).await;

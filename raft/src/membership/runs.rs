@@ -213,7 +213,7 @@ pub(crate) fn trust(data: &Path) -> io::Result<Vec<RaftGroupId>> {
 
 impl Membership {
     /// Stores the runs whenever they change, and puts the replicas in doubt if this run is outdated.
-    pub(crate) async fn follow_runs(self: Arc<Self>, is_trusted: bool) {
+    pub(super) async fn follow_runs(self: Arc<Self>, is_trusted: bool) {
         let (runs, mut has_lacked) = (self.router.peers.runs(), false);
         let mut changes = runs.changes();
         // Peers may have called before this task began.

@@ -4,7 +4,7 @@
 //! the raise is proposed, and an empty node does at its first start. A node takes its note back if the cluster stays below that level.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::MetaAction;
 use machine::features::FeatureLevel;
@@ -14,16 +14,39 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::latest::Latest;
 use crate::limits::{RAISE_AWAITED, RAISE_WAIT_MAX};
-use crate::membership::Membership;
+use crate::membership::identity_file::IdentityFile;
 use crate::peers::pool::Lane;
-use crate::routing::Reply;
+use crate::reports::Reports;
+use crate::requests::Requests;
 use crate::routing::route::invalid;
 use crate::routing::submit::done;
+use crate::routing::{Reply, Router};
 
 /// The question to a node's replica of `meta` that announces a raise. The level follows as a decimal number.
 const ANNOUNCEMENT: &str = "prepare level ";
 
-impl Membership {
+/// The feature levels of this node and of its cluster.
+pub struct Upgrades {
+    reads_up_to: FeatureLevel,
+    /// The number of raises that were announced to this process.
+    announcements: AtomicU64,
+    identity: Arc<IdentityFile>,
+    router: Arc<Router>,
+    requests: Arc<Requests>,
+    reports: Arc<Reports>,
+}
+
+impl Upgrades {
+    pub(super) fn new(reads_up_to: FeatureLevel, identity: Arc<IdentityFile>, reports: Arc<Reports>) -> Self {
+        let (router, requests) = (reports.router.clone(), reports.requests.clone());
+        Upgrades { reads_up_to, announcements: AtomicU64::new(0), identity, router, requests, reports }
+    }
+
+    /// The highest feature level that this node can read.
+    pub(super) fn reads_up_to(&self) -> FeatureLevel {
+        self.reads_up_to
+    }
+
     /// Whether the cluster has reached a feature level that this node cannot read.
     pub fn is_outdated(&self) -> bool {
         let level = self.router.catalog.latest().feature_level;
@@ -106,7 +129,7 @@ impl Membership {
     }
 
     /// Takes back the note of a level that the cluster has not reached, so that the older version can start again.
-    pub(crate) async fn forget_failed_raises(self: Arc<Self>) {
+    pub(super) async fn forget_failed_raises(self: Arc<Self>) {
         while !self.router.knows(self.reads_up_to) {
             let announcements = self.announcements.load(Ordering::SeqCst);
             if self.router.unless_stopped(sleep(RAISE_AWAITED)).await.is_none() {
@@ -178,7 +201,7 @@ impl Membership {
     }
 
     /// Stops the node when the cluster has reached a feature level that it cannot read.
-    pub(crate) async fn stop_if_outdated(self: Arc<Self>) {
+    pub(super) async fn stop_if_outdated(self: Arc<Self>) {
         let mut catalog = self.router.catalog.clone();
         let known = self.reads_up_to;
         let beyond = catalog.wait_for(|catalog| known < catalog.feature_level);

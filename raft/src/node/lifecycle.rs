@@ -112,21 +112,9 @@ impl Node {
         let silence = Silence::of(options.tuning.resting_heartbeat());
         let (port, stop) = (options.peer_bind, router.stop_signal());
         let watch = PeerWatch::new(&router.peers, hello, port, events, &duties.clocks, silence, stop);
-        router.spawn(membership.clone().catch_up_with_retirements());
-        let rooms = self.rooms.clone();
-        router.spawn(async move { _ = rooms.router.unless_stopped(rooms.membership.found_cluster()).await });
-        router.spawn(membership.clone().follow_runs(is_trusted));
         router.spawn(self.clone().follow_peers(receiver));
-        router.spawn(membership.clone().greet_new_addresses(watch.clone(), options.tuning.any_node.clone()));
-        // This comes before any further group can open. Otherwise such a group would get its tasks twice.
-        router.groups.open().for_each(|group| self.run_group(group));
         let node = self.clone();
-        router.spawn(membership.clone().follow_catalog(watch, move |group| node.run_group(group)));
-        router.spawn(membership.clone().register());
-        router.spawn(membership.clone().find_cluster_id());
-        router.spawn(membership.clone().stop_if_outdated());
-        router.spawn(membership.clone().forget_failed_raises());
-        router.spawn(membership.clone().stay_joined());
+        membership.start(options, watch, is_trusted, move |group| node.run_group(group));
         let rooms = self.rooms.clone();
         router.spawn(async move { rooms.router.follow_remote_leaders().await });
         let (router, mut catalog) = (router.clone(), router.catalog.clone());

@@ -29,6 +29,7 @@ pub use crate::membership::clock_file::ClockReport;
 pub use crate::membership::give_up::Remains;
 pub use crate::membership::moves::Move;
 pub use crate::membership::removal::Removal;
+pub use crate::membership::upgrade::Upgrades;
 pub use crate::membership::voters::VoterChange;
 pub use crate::mirrors::duties::Mirrors;
 pub use crate::mirrors::duties::reports::{CopyReport, LinkReport, MirrorReports};

@@ -285,7 +285,7 @@ impl Peer for PeerService {
     async fn ask(&self, request: Request<AskRequest>) -> Result<Response<AskResponse>, Status> {
         let request = self.member(request)?;
         self.group(request.group, request.target).map_err(Status::failed_precondition)?;
-        if let Some(answer) = self.rooms.membership.answer_announcement(&request.question) {
+        if let Some(answer) = self.rooms.membership.upgrades().answer_announcement(&request.question) {
             return Ok(Response::new(answer));
         }
         Ok(Response::new(self.rooms.requests.answer_peer(request).await))

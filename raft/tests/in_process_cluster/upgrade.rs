@@ -38,6 +38,10 @@ async fn level_of(node: &Node, wanted: FeatureLevel) {
     assert!(seen.is_ok(), "the level is {}, not {wanted}", node.catalog().feature_level);
 }
 
+async fn raise(node: &Node, to: Option<FeatureLevel>) -> Result<FeatureLevel, RequestError> {
+    node.cluster().upgrades().raise_feature_level(to, test_deadline()).await
+}
+
 fn refusal(result: Result<FeatureLevel, RequestError>) -> String {
     match result {
         Err(RequestError::Rejected(Rejection::Invalid(why))) => why.to_string(),
@@ -48,9 +52,9 @@ fn refusal(result: Result<FeatureLevel, RequestError>) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_level_is_raised_once_all_nodes_can_read_it() {
     let mut cluster = in_the_middle_of_an_upgrade().await;
-    let raised = cluster.node(1).cluster().raise_feature_level(None, test_deadline()).await;
+    let raised = raise(cluster.node(1), None).await;
     assert_eq!(raised.expect("all nodes can read the older level"), OLD);
-    let why = refusal(cluster.node(1).cluster().raise_feature_level(Some(NEW), test_deadline()).await);
+    let why = refusal(raise(cluster.node(1), Some(NEW)).await);
     assert!(why.starts_with("node 3 ") && why.contains("reads up to feature level 11, not 12"), "{why}");
     cluster.topic("empty", TopicType::Normal, 1).await;
     let lite = cluster.node(1).topics().update(
@@ -63,19 +67,16 @@ async fn the_level_is_raised_once_all_nodes_can_read_it() {
     let why = lite.await.expect_err("node 3 knows no fence").to_string();
     assert!(why.contains("feature level 12"), "{why}");
     cluster.stop(3).await;
-    let why = refusal(cluster.node(2).cluster().raise_feature_level(None, test_deadline()).await);
+    let why = refusal(raise(cluster.node(2), None).await);
     assert!(why.starts_with("node 3 ") && why.contains("does not answer"), "{why}");
 
     start(&mut cluster, 3, NEW).await;
     cluster.node(3).ready(test_deadline()).await.expect("it is back");
-    assert_eq!(
-        cluster.node(3).cluster().raise_feature_level(None, test_deadline()).await.expect("all are new"),
-        NEW
-    );
+    assert_eq!(raise(cluster.node(3), None).await.expect("all are new"), NEW);
     for id in 1..=3 {
         level_of(cluster.node(id), NEW).await;
     }
-    let why = refusal(cluster.node(1).cluster().raise_feature_level(Some(OLD), test_deadline()).await);
+    let why = refusal(raise(cluster.node(1), Some(OLD)).await);
     assert!(why.contains("cannot go down"), "{why}");
 
     // An older version starts with newer data.
@@ -138,10 +139,7 @@ async fn who_missed_that_the_level_was_raised_ends_when_it_hears_of_it() {
     copy(&data, &kept);
     start(&mut cluster, 3, NEW).await;
     cluster.node(3).ready(test_deadline()).await.expect("it is back");
-    assert_eq!(
-        cluster.node(1).cluster().raise_feature_level(None, test_deadline()).await.expect("all are new"),
-        NEW
-    );
+    assert_eq!(raise(cluster.node(1), None).await.expect("all are new"), NEW);
     cluster.stop(3).await;
     std::fs::remove_dir_all(&data).expect("deleted");
     std::fs::rename(&kept, &data).expect("the older data is back");
@@ -150,7 +148,7 @@ async fn who_missed_that_the_level_was_raised_ends_when_it_hears_of_it() {
     let node = cluster.node(3).clone();
     let why = tokio::time::timeout_at(test_deadline(), node.failed()).await.expect("it ends");
     assert!(why.contains("the cluster is at feature level 12, and this version knows only 11"), "{why}");
-    assert!(node.cluster().is_outdated());
+    assert!(node.cluster().upgrades().is_outdated());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -178,7 +176,7 @@ async fn what_an_older_version_could_not_read_is_not_written() {
     cluster.stop(1).await;
     start(&mut cluster, 1, FeatureLevel::NEWEST).await;
     cluster.node(1).ready(test_deadline()).await.expect("a leader for each group");
-    cluster.node(1).cluster().raise_feature_level(None, test_deadline()).await.expect("it reads all");
+    raise(cluster.node(1), None).await.expect("it reads all");
     cluster.node(1).topics().spread(&topic.name, PATIENCE, test_deadline()).await.expect("now it may");
     let id = cluster.node(1).cluster().known_id(test_deadline()).await;
     assert!(id.is_ok(), "the cluster has no id after its level was raised: {id:?}");

@@ -150,7 +150,7 @@ async fn only_an_upgraded_cluster_deletes_unread_messages_by_default() {
     old.stop(1).await;
     old.reads_up_to = FeatureLevel::NEWEST;
     old.start_all().await;
-    old.node(1).cluster().raise_feature_level(None, test_deadline()).await.expect("raised");
+    old.node(1).cluster().upgrades().raise_feature_level(None, test_deadline()).await.expect("raised");
     let (kept, lost) = (new.topic_at(1, "orders").await, old.topic_at(1, "orders").await);
     for (cluster, topic) in [(&new, &kept), (&old, &lost)] {
         cluster.send(1, topic, 0..400).await;

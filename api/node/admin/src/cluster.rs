@@ -188,7 +188,7 @@ pub(super) async fn raise_feature_level(
 ) -> Result<RaiseFeatureLevelResponse, Fault> {
     let before = broker.node.catalog().feature_level.0;
     let to = (request.to != 0).then_some(FeatureLevel(request.to));
-    let level = broker.node.cluster().raise_feature_level(to, deadline).await?.0;
+    let level = broker.node.cluster().upgrades().raise_feature_level(to, deadline).await?.0;
     Ok(RaiseFeatureLevelResponse { before, level })
 }
 

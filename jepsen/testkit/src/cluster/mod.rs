@@ -164,7 +164,7 @@ fn steady_tuning() -> Tuning {
 async fn at_newest_level(node: &Node) {
     let deadline = test_deadline();
     while node.catalog().feature_level < FeatureLevel::NEWEST {
-        let raised = node.cluster().raise_feature_level(None, test_deadline()).await;
+        let raised = node.cluster().upgrades().raise_feature_level(None, test_deadline()).await;
         assert!(Instant::now() < deadline, "the feature level stays low: {raised:?}");
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -5,6 +5,7 @@
 //! each of the first Raft groups ([`crate::membership::replica_start`]). A node whose incarnation is not listed has a fixed id and
 //! has lost its disk: it gets no ticket.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use decisions::{Founding, founding, new_tag};
@@ -14,64 +15,67 @@ use machine::names::RaftGroupId;
 use tokio::time::sleep;
 
 use super::{NO_DATA, Reminder, ask};
-use crate::membership::Membership;
+use crate::membership::identity_file::IdentityFile;
+use crate::options::NodeOptions;
 use crate::platform;
+use crate::routing::Router;
 
 /// How often the other founders are asked.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
-impl Membership {
-    /// Resolves when this node belongs to a cluster. Until then it serves no call of a peer, and makes none.
-    pub(in crate::membership) async fn until_founded(&self) {
-        let _ = self.router.peers.runs().changes().wait_for(|known| known.tag.is_some()).await;
-    }
+/// Resolves when this node belongs to a cluster. Until then it serves no call of a peer, and makes none.
+pub(in crate::membership) async fn until_founded(router: &Router) {
+    let _ = router.peers.runs().changes().wait_for(|known| known.tag.is_some()).await;
+}
 
-    /// Founds the cluster or enters it, unless this node belongs to it already.
-    pub(crate) async fn found_cluster(&self) {
-        let (own, identity) = (self.router.own(), self.identity.get());
-        if !identity.unfounded {
-            return;
-        }
-        let members = self.router.nodes();
-        let mut reminder = Reminder::new();
-        let (tag, unregistered, answers) = loop {
-            let others = members.iter().filter(|info| info.id != own.id);
-            let cluster = (self.setup.cluster.as_str(), &self.tls);
-            let answers = join_all(others.map(|info| ask(cluster, &own, &info.peer, NO_DATA))).await;
-            match founding(&own, identity.tag, identity.broker_groups, &answers) {
-                Founding::Found(founders) => {
-                    break (new_tag(identity.tag, platform::random() as u64), founders, answers);
-                }
-                Founding::Enter { tag, unregistered } => break (tag, unregistered, answers),
-                Founding::Wait(what) => reminder.waits_for(&what),
+/// Founds the cluster or enters it, unless this node belongs to it already.
+pub(in crate::membership) async fn found_cluster(
+    options: NodeOptions,
+    router: Arc<Router>,
+    file: Arc<IdentityFile>,
+) {
+    let (own, identity) = (router.own(), file.get());
+    if !identity.unfounded {
+        return;
+    }
+    let members = router.nodes();
+    let mut reminder = Reminder::new();
+    let (tag, unregistered, answers) = loop {
+        let others = members.iter().filter(|info| info.id != own.id);
+        let cluster = (options.cluster.as_str(), &options.tls);
+        let answers = join_all(others.map(|info| ask(cluster, &own, &info.peer, NO_DATA))).await;
+        match founding(&own, identity.tag, identity.broker_groups, &answers) {
+            Founding::Found(founders) => {
+                break (new_tag(identity.tag, platform::random() as u64), founders, answers);
             }
-            sleep(ASK_EVERY).await;
-        };
-        let is_founder = unregistered.contains(&own.incarnation);
-        let founders: Vec<_> = members.iter().map(|info| info.id).collect();
-        let groups = (0..=identity.broker_groups).map(RaftGroupId).filter(|_| is_founder);
-        let tickets = groups.map(|group| (group, founders.clone())).collect();
-        // Either all founders have answered, or a node that has their lowest level.
-        let levels = answers.iter().filter_map(|answer| Some(answer.said.as_ref().ok()?.founders_level));
-        let level = levels.fold(self.reads_up_to.0, u32::min);
-        let original =
-            answers.into_iter().filter_map(|answer| answer.said.ok()).flat_map(|reply| reply.original);
-        // No other node may hear of a founding that this one could forget.
-        let noted = self.identity.note_durably(|identity| {
-            (identity.unfounded, identity.tag) = (false, tag);
-            (identity.unregistered, identity.tickets) = (unregistered, tickets);
-            identity.founders_level = (level > 0).then_some(FeatureLevel(level));
-            identity.original = original.filter(|id| !founders.contains(id)).collect();
-        });
-        match noted {
-            Ok(()) => self.router.peers.runs().set_tag(tag),
-            Err(error) => return self.router.failure.tell(format!("cannot write node.json: {error}")),
+            Founding::Enter { tag, unregistered } => break (tag, unregistered, answers),
+            Founding::Wait(what) => reminder.waits_for(&what),
         }
-        match is_founder {
-            true => tracing::info!(node = %own.id, founders = founders.len(), "founding a new cluster"),
-            false => {
-                tracing::warn!(node = %own.id, "the cluster exists, but this node has no data: getting it from the peers")
-            }
+        sleep(ASK_EVERY).await;
+    };
+    let is_founder = unregistered.contains(&own.incarnation);
+    let founders: Vec<_> = members.iter().map(|info| info.id).collect();
+    let groups = (0..=identity.broker_groups).map(RaftGroupId).filter(|_| is_founder);
+    let tickets = groups.map(|group| (group, founders.clone())).collect();
+    // Either all founders have answered, or a node that has their lowest level.
+    let levels = answers.iter().filter_map(|answer| Some(answer.said.as_ref().ok()?.founders_level));
+    let level = levels.fold(options.reads_up_to.0, u32::min);
+    let original = answers.into_iter().filter_map(|answer| answer.said.ok()).flat_map(|reply| reply.original);
+    // No other node may hear of a founding that this one could forget.
+    let noted = file.note_durably(|identity| {
+        (identity.unfounded, identity.tag) = (false, tag);
+        (identity.unregistered, identity.tickets) = (unregistered, tickets);
+        identity.founders_level = (level > 0).then_some(FeatureLevel(level));
+        identity.original = original.filter(|id| !founders.contains(id)).collect();
+    });
+    match noted {
+        Ok(()) => router.peers.runs().set_tag(tag),
+        Err(error) => return router.failure.tell(format!("cannot write node.json: {error}")),
+    }
+    match is_founder {
+        true => tracing::info!(node = %own.id, founders = founders.len(), "founding a new cluster"),
+        false => {
+            tracing::warn!(node = %own.id, "the cluster exists, but this node has no data: getting it from the peers")
         }
     }
 }

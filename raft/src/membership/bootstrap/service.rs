@@ -98,7 +98,7 @@ impl Entrance for JoinService {
             request.from.as_ref().is_some_and(|from| from.id == info.id.0 && from.peer == info.peer)
         };
         let founders_level =
-            if identity.unfounded { Some(self.node.reads_up_to) } else { identity.founders_level };
+            if identity.unfounded { Some(self.node.upgrades.reads_up_to()) } else { identity.founders_level };
         Ok(Response::new(IntroduceResponse {
             refusal,
             member: Some(to_member(&self.node.router.own())),
