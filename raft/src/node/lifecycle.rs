@@ -17,7 +17,9 @@ use crate::group::snapshot::pace::Pace;
 use crate::group::{Group, GroupSetup};
 use crate::latest::Latest;
 use crate::limits::PEER_EVENTS_QUEUED_MAX;
-use crate::membership::{Membership, cluster_id, hello, identity, runs, stamps, unfinished_restore};
+use crate::membership::{
+    Membership, cluster_id, failover, hello, identity, runs, stamps, unfinished_restore,
+};
 use crate::node::{Node, Rooms, server};
 use crate::options::NodeOptions;
 use crate::peers::pool::PeerPool;
@@ -151,7 +153,8 @@ impl Node {
                 PeerEvent::Silent(id) => {
                     tracing::warn!(node = %id, "the machine of a peer does not answer");
                     self.rooms.router.presence.silent(id);
-                    tokio::spawn(self.rooms.membership.clone().replace_silent_leader(id));
+                    let tuning = self.rooms.duties.tuning.of_groups();
+                    tokio::spawn(failover::replace_silent_leader(self.rooms.router.clone(), tuning, id));
                 }
                 PeerEvent::Back(id) => {
                     tracing::info!(node = %id, "the machine of a peer answers again");
@@ -162,7 +165,7 @@ impl Node {
                 PeerEvent::Crashed(id) => {
                     tracing::warn!(node = %id, "peer process exited");
                     self.rooms.router.presence.down(id, true);
-                    self.rooms.membership.leader_crashed(id);
+                    failover::leader_crashed(&self.rooms.router, id);
                 }
             }
         }
