@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::clock::{self, Jumps, Remembered, SKEW_MAX_MS, Started};
 use crate::duties::Duties;
-use crate::membership::clock_file::{FILE, read, write};
+use crate::membership::clock_file::{FILE, read, save, write};
 
 /// How often a node whose clock has returned looks for Raft groups that it leads.
 const RETURNED_LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -81,7 +81,7 @@ pub(crate) async fn keep_saving(duties: Arc<Duties>) {
             continue;
         }
         saved = present;
-        let error = duties.membership.save_clock().await;
+        let error = save(duties.data.clone()).await;
         if let Some(error) = error.as_ref().filter(|_| !has_failed) {
             tracing::warn!(%error, file = FILE, "cannot save the time");
         }

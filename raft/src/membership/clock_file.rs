@@ -3,7 +3,7 @@
 //! `clock.json` in the data directory has the last time of the node's clock. It is only a guard: a node works without it, so
 //! no failure to read or write it stops the node.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
@@ -77,13 +77,12 @@ pub(crate) fn write(data: &Path) -> io::Result<()> {
     whole_file::replace(data, (FILE, NEXT_FILE), |_| Ok(serde_json::to_vec(&contents)?))
 }
 
-impl Membership {
-    /// Returns the error of the disk, if there is one.
-    pub(crate) async fn save_clock(&self) -> Option<io::Error> {
-        let data = self.setup.data.clone();
-        platform::spawn_blocking(move || write(&data)).await.ok()?.err()
-    }
+/// Calls [`write()`] on a thread that may block. Returns the error of the disk, if there is one.
+pub(crate) async fn save(data: PathBuf) -> Option<io::Error> {
+    platform::spawn_blocking(move || write(&data)).await.ok()?.err()
+}
 
+impl Membership {
     /// The clocks of this node, and the log times of its replicas.
     pub fn clocks(&self) -> ClockReport {
         let replicas = self.router.groups.values().map(|group| {
@@ -109,7 +108,8 @@ impl Membership {
             let by_ms = clock::take_wall();
             tracing::warn!(target: "raft::duties::log_time", by_ms, "an operator sets the log time to the wall clock");
             self.router.wake_all_polls();
-            self.save_clock().await.map_or(Ok(()), |error| Err(format!("cannot write {FILE}: {error}")))
+            let error = save(self.setup.data.clone()).await;
+            error.map_or(Ok(()), |error| Err(format!("cannot write {FILE}: {error}")))
         })
     }
 

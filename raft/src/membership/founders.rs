@@ -21,14 +21,14 @@ const ABLE_WITHIN: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Whether a node can be a first voter of a new broker group.
-pub(crate) fn can_found(status: &ClusterStatus, id: NodeId) -> bool {
+pub(super) fn can_found(status: &ClusterStatus, id: NodeId) -> bool {
     let has_joined = status.nodes.iter().any(|node| node.info.id == id && node.alive && !node.joining);
     let of_meta = status_of(status, RaftGroupId::META).into_iter().flat_map(|meta| &meta.replicas);
     has_joined && of_meta.filter(|replica| replica.node == id).any(|replica| replica.role != ROLE_REJOINING)
 }
 
 /// Fails if one of the first voters of a new broker group cannot begin it.
-pub(crate) fn check_founders(status: &ClusterStatus, founders: &[NodeId]) -> Result<(), RequestError> {
+pub(super) fn check_founders(status: &ClusterStatus, founders: &[NodeId]) -> Result<(), RequestError> {
     let Some(id) = founders.iter().find(|id| !can_found(status, **id)) else { return Ok(()) };
     Err(invalid(match status.nodes.iter().any(|node| node.info.id == *id && node.alive) {
         true => errors::founder_joins(id),

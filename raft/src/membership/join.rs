@@ -39,7 +39,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How often a node checks whether it must join again.
 const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(1);
 /// A replica counts as caught up if it lacks at most this number of entries. Under load it always lacks some.
-pub(crate) const CAUGHT_UP_WITHIN: u64 = 1024;
+pub(super) const CAUGHT_UP_WITHIN: u64 = 1024;
 /// A replica that no leader has reached for this time asks whether it is still a member. A change of the members takes less.
 const UNHEARD_FOR: Duration = Duration::from_secs(5);
 /// Interval at which a lasting problem is logged.

@@ -18,7 +18,7 @@ use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, LeaderError, invalid};
 
 /// A listening peer is connected within this time: see [`crate::peers::pool`].
-pub(crate) const HEARD_OF_WITHIN: Duration = Duration::from_secs(3);
+pub(super) const HEARD_OF_WITHIN: Duration = Duration::from_secs(3);
 /// A peer that has stopped may run again, and is connected again within this time: see [`crate::peers::pool`].
 const BACK_WITHIN: Duration = Duration::from_millis(500);
 /// A drained node is not elected for this long. It is about to stop, or under maintenance.

@@ -21,12 +21,12 @@ const LOST_AFTER: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// The status of a Raft group.
-pub(crate) fn status_of(status: &ClusterStatus, group: RaftGroupId) -> Option<&GroupStatus> {
+pub(super) fn status_of(status: &ClusterStatus, group: RaftGroupId) -> Option<&GroupStatus> {
     status.groups.iter().find(|known| known.group == group)
 }
 
 /// The refusal of a change that needs a lost broker group.
-pub(crate) fn lost(group: RaftGroupId) -> RequestError {
+pub(super) fn lost(group: RaftGroupId) -> RequestError {
     invalid(errors::group_lost(group))
 }
 

@@ -10,7 +10,6 @@ use machine::features::FeatureLevel;
 use machine::limits::NODES_MAX;
 use machine::names::{NodeId, RaftGroupId};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use crate::group::rejoin::Loss;
 use crate::group::{Group, GroupSetup};
@@ -234,13 +233,6 @@ impl Membership {
                 Err(error) => self.router.failure.tell(format!("cannot open {id}: {error}")),
             }
         }
-    }
-
-    /// Waits until this node knows the member with this incarnation, at most until the deadline.
-    pub(super) async fn wait_for_member(&self, incarnation: u64, deadline: Instant) -> Option<NodeInfo> {
-        let of =
-            |catalog: &Catalog| catalog.nodes.values().find(|info| info.incarnation == incarnation).cloned();
-        of(&*self.router.until_catalog(deadline, |catalog| of(catalog).is_some()).await?)
     }
 }
 

@@ -54,7 +54,7 @@ pub struct Move {
 
 /// Whether a replica is moving to one of the `nodes` of a placed broker group. Until that is done, the group has an even
 /// number of nodes. A group of two nodes has three, and not all of them have a vote.
-pub(crate) fn is_moving(nodes: usize, voters: &[NodeId]) -> bool {
+pub(super) fn is_moving(nodes: usize, voters: &[NodeId]) -> bool {
     nodes.is_multiple_of(2) || (nodes == 3 && (1..3).contains(&voters.len()))
 }
 

@@ -59,7 +59,7 @@ impl Membership {
                 self.router.needs(FeatureLevel::PLACEMENT)?;
             }
             let wanted = match nodes {
-                Some(nodes) => self.check_placement(nodes)?,
+                Some(nodes) => check_placement(nodes)?,
                 None => {
                     let voters = meta.voters();
                     // Shortly after its start this node is not connected to them yet.
@@ -175,16 +175,6 @@ impl Membership {
         Ok(spread(&nodes, replicas).into_iter().map(|node| NodeId(node.node)).collect())
     }
 
-    /// Checks the nodes for new broker groups. An even number of replicas tolerates no more failures than one fewer.
-    fn check_placement(&self, mut nodes: Vec<NodeId>) -> Result<Vec<NodeId>, RequestError> {
-        nodes.sort_unstable();
-        nodes.dedup();
-        match nodes.len() {
-            1 | 3 | 5 => Ok(nodes),
-            count => Err(invalid(errors::holders_odd(count))),
-        }
-    }
-
     /// Fails if a node has no space for the logs of its new replicas. It could not create them, and would stop, or its disk
     /// would reject all messages. `new` returns how many replicas a node would get.
     pub(super) fn check_space(
@@ -217,6 +207,16 @@ impl Membership {
             }
         }
         Ok(())
+    }
+}
+
+/// Checks the nodes for new broker groups. An even number of replicas tolerates no more failures than one fewer.
+fn check_placement(mut nodes: Vec<NodeId>) -> Result<Vec<NodeId>, RequestError> {
+    nodes.sort_unstable();
+    nodes.dedup();
+    match nodes.len() {
+        1 | 3 | 5 => Ok(nodes),
+        count => Err(invalid(errors::holders_odd(count))),
     }
 }
 

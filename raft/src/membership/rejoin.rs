@@ -29,7 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The leader of a Raft group according to the other members: the one with the newest term.
-pub(crate) async fn leader_elsewhere(node: &Membership, group: RaftGroupId) -> Option<NodeId> {
+pub(super) async fn leader_elsewhere(node: &Membership, group: RaftGroupId) -> Option<NodeId> {
     let followed = node.other_replicas(group).await.into_iter().map(|view| view.followed);
     followed.filter(|leader| leader.node != NodeId(0)).max().map(|leader| leader.node)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::MetaAction;
-use machine::catalog::NodeInfo;
+use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
 use machine::names::NodeId;
 use proto::peer::entrance_server::{Entrance, EntranceServer};
@@ -63,8 +63,11 @@ impl JoinService {
         let admit = MetaAction::AdmitNode { node: node.for_catalog(newcomer), above };
         let admitted = node.router.change(admit, deadline).await;
         admitted.map_err(|error| error.to_string())?;
-        let own = node.wait_for_member(incarnation, deadline).await;
-        let own = own.ok_or("its new id has not reached this node yet")?;
+        let own_in =
+            |catalog: &Catalog| catalog.nodes.values().find(|info| info.incarnation == incarnation).cloned();
+        let seen = node.router.until_catalog(deadline, |catalog| own_in(catalog).is_some()).await;
+        let own =
+            seen.and_then(|catalog| own_in(&catalog)).ok_or("its new id has not reached this node yet")?;
         let mut members = node.router.nodes().to_vec();
         members.retain(|info| info.id != own.id);
         members.push(own.clone());
