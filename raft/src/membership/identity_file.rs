@@ -5,7 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError, RwLock};
 
-use machine::names::NodeId;
+use machine::names::{NodeId, RaftGroupId};
+use store::planted::{PlantedBug, planted};
 
 use crate::membership::identity::Identity;
 
@@ -45,7 +46,7 @@ impl IdentityFile {
         let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let changed = {
             let mut identity = self.identity.write().unwrap_or_else(PoisonError::into_inner);
-            change(&mut identity);
+            apply(&mut identity, change);
             identity.clone()
         };
         changed.write(&self.data)
@@ -55,9 +56,39 @@ impl IdentityFile {
     pub(super) fn note_durably(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut changed = self.get();
-        change(&mut changed);
+        apply(&mut changed, change);
         changed.write(&self.data)?;
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = changed;
         Ok(())
     }
+}
+
+/// Applies a change, and asserts the rules that no change of a running node may break.
+fn apply(identity: &mut Identity, change: impl FnOnce(&mut Identity)) {
+    let old = identity.clone();
+    change(identity);
+    debug_assert_eq!(
+        (identity.node, identity.incarnation),
+        (old.node, old.incarnation),
+        "R10: a node keeps its id"
+    );
+    debug_assert!(identity.removed || !old.removed, "R10: a removed node never returns under its id");
+    debug_assert!(
+        identity.broker_groups >= old.broker_groups,
+        "R10: a broker group never counts as new again"
+    );
+    if old.unfounded {
+        return;
+    }
+    debug_assert!(
+        !identity.unfounded && identity.tag == old.tag,
+        "founding and joining: a node stays in its cluster"
+    );
+    let is_valid = |group: &RaftGroupId| old.tickets.contains_key(group) || group.0 > old.broker_groups;
+    debug_assert!(
+        identity.tickets.keys().all(is_valid) || planted(PlantedBug::EmptyReplicaFounds),
+        "founding and joining: a node gets a ticket only once, but it had {:?} and has {:?}",
+        old.tickets,
+        identity.tickets
+    );
 }

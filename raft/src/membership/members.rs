@@ -114,6 +114,11 @@ impl Membership {
             self.follow(&now, removed, &watch);
             self.open_new_groups(&now, &opened).await;
             let again = self.mark_moved_replicas().await || removed.is_none();
+            // Only this task marks a replica for deletion, or takes it back.
+            debug_assert!(
+                self.identity.get().leaving.iter().all(|id| self.router.groups.moved(*id).is_some()),
+                "R6: a replica that serves is not marked for deletion"
+            );
             tokio::select! {
                 () = self.router.stopped() => return,
                 () = tokio::time::sleep(ASK_AGAIN), if again => {}

@@ -81,6 +81,7 @@ impl Membership {
         let Reports { router, requests, .. } = &**reports;
         assert_eq!(identity.node, router.id, "the identity belongs to another node");
         assert!(setup.catalog.is_none(), "only meta may write the catalog");
+        assert!(identity.leaving.is_empty(), "R6: the next start would delete {:?}", identity.leaving);
         router.set_remote_groups(identity.remote_groups.clone());
         reports.set_joined(identity.joined);
         let identity = Arc::new(IdentityFile::new(identity, setup.data.clone()));

@@ -39,6 +39,10 @@ impl Membership {
     pub(crate) async fn start_replica(self: Arc<Self>, group: Group) {
         let work = async {
             until_founded(&self.router).await;
+            debug_assert!(
+                !self.identity.get().unfounded,
+                "founding and joining: the founding is stored before a replica starts"
+            );
             let founders = self.ticket(&group).await;
             if let Some(founders) = &founders {
                 self.found_group(&group, founders).await;
