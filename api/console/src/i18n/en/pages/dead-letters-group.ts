@@ -76,7 +76,7 @@ const deadLettersGroup = {
   outcome: {
     KIND_RESENT: (_n: number) => "sent again",
     IN_RETRIES: (n: number) =>
-      `${form(n, "waits", "wait")} in the consumer group's %RETRY% topic. Only clients of RocketMQ 4 read it by themselves: subscribe other consumers to it`,
+      `${form(n, "waits", "wait")} in the consumer group's %RETRY% topic. Only clients of RocketMQ 4 read it by themselves: subscribe other consumers of this consumer group to it`,
     KIND_ALREADY: (n: number) => `${form(n, "was", "were")} retried or sent again before`,
     KIND_DISCARDED: (n: number) => `${form(n, "was", "were")} discarded before`,
     KIND_FULL: (n: number) => `must be retried later: the consumer group has too many unacknowledged messages in ${form(n, "its", "their")} queue`,

@@ -75,7 +75,7 @@ const deadLettersGroup: Like<typeof en> = {
   finished: "已完成。",
   outcome: {
     KIND_RESENT: (_n: number) => "条已重新发送",
-    IN_RETRIES: (_n: number) => "条正在该消费者组的 %RETRY% 主题中等待。只有 RocketMQ 4 客户端会自动读取该主题：请让其他消费者订阅它",
+    IN_RETRIES: (_n: number) => "条正在该消费者组的 %RETRY% 主题中等待。只有 RocketMQ 4 客户端会自动读取该主题：请让该消费者组的其他消费者订阅它",
     KIND_ALREADY: (_n: number) => "条此前已重试或已重新发送",
     KIND_DISCARDED: (_n: number) => "条此前已丢弃",
     KIND_FULL: (_n: number) => "条需稍后重试：该消费者组在其队列中未确认的消息过多",
