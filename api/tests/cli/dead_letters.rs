@@ -113,6 +113,23 @@ fn a_retry_or_a_resend_says_that_a_message_waits_in_the_topic_of_retries() {
 }
 
 #[test]
+fn a_failed_retry_from_a_compacted_topic_is_not_sent_again() {
+    let node = Node::start();
+    node.run("ledgermq topic create prices --compact; ledgermq group create g --from first --max-attempts 1");
+    for topic in ["prices", "orders"] {
+        send_as_rocketmq_4(&node, "%RETRY%g", topic, &[("RETRY_TOPIC", topic)]);
+    }
+    node.run("ledgermq receive %RETRY%g -g g --max 2 --nack --wait 60s");
+    testkit::until("the dead letters", || node.stored("%DLQ%g") == 2);
+    for handling in ["resend --yes", "retry"] {
+        let refused = node.ends(1, &format!("ledgermq dlq {handling} g --all"));
+        assert!(refused.out.contains("compacted topic"), "{refused:?}");
+    }
+    assert_eq!(node.bodies("%RETRY%g"), ["prices", "orders", "orders"]);
+    node.run("ledgermq dlq discard g --all --yes");
+}
+
+#[test]
 fn a_copy_from_a_compacted_topic_is_not_retried() {
     let node = Node::start();
     node.run(

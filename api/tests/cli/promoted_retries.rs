@@ -18,14 +18,20 @@ fn source_with_retries(bodies: &[&str]) -> Node {
     source
 }
 
-/// A copy whose promotion is refused with these words.
-fn refusing_copy(source: &Node, groups: &str, words: &str) -> Node {
+/// A copy of the topic `jobs` whose dry run has these words.
+fn copy_that_lists(source: &Node, groups: &str, words: &str) -> Node {
     let (copy, port) = (Node::start(), source.port);
     copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{port} --topics jobs --groups '{groups}'"));
     until_ok(|| {
         let listed = copy.run("ledgermq mirror promote dr --dry-run 2>&1 || true");
         listed.contains(words).then_some(()).ok_or(listed)
     });
+    copy
+}
+
+/// A copy whose promotion is refused with these words.
+fn refusing_copy(source: &Node, groups: &str, words: &str) -> Node {
+    let copy = copy_that_lists(source, groups, words);
     for part in ["", "--topic jobs"] {
         let refused = copy.run(&format!("if ledgermq mirror promote dr {part} --yes 2>&1; then exit 1; fi"));
         assert!(refused.contains(words), "{refused}");
@@ -41,13 +47,14 @@ fn lease_one(source: &Node) -> String {
 #[test]
 fn a_retry_that_is_finished_before_an_earlier_one_does_not_come_again() {
     let source = source_with_retries(&["slow", "finished", "unread"]);
-    let receipt = lease_one(&source);
-    source.run("ledgermq receive %RETRY%mail -g mail --wait 60s");
-    let copy = refusing_copy(&source, "*", "up to 1 finished retries of topic jobs again");
+    lease_one(&source);
+    source.run(
+        "ledgermq receive %RETRY%mail -g mail --wait 60s; ledgermq group delete-subscription mail jobs --yes",
+    );
 
-    source.run(&format!("ledgermq send results --body done --acknowledge '{receipt}'"));
+    let copy = copy_that_lists(&source, "*", "leave nothing");
     copy.run("ledgermq mirror promote dr --yes");
-    assert_eq!(copy.bodies("%RETRY%mail"), ["unread"]);
+    assert_eq!(copy.bodies("%RETRY%mail"), ["slow", "unread"]);
 }
 
 #[test]
@@ -56,7 +63,8 @@ fn an_unacknowledged_retry_past_its_retention_is_not_left_behind() {
     let receipt = lease_one(&source);
     source.run("ledgermq topic update %RETRY%mail --retention 1s");
     until("the retention", || source.stored("%RETRY%mail") == 0);
-    let copy = refusing_copy(&source, "*", "needs 1 retries that retention has removed");
+    source.run("ledgermq group delete-subscription mail jobs --yes");
+    let copy = refusing_copy(&source, "*", "needs 1 retries of topic jobs that retention has removed");
 
     source.run(&format!("ledgermq send results --body done --acknowledge '{receipt}'"));
     copy.run("ledgermq mirror promote dr --yes");
@@ -66,20 +74,67 @@ fn an_unacknowledged_retry_past_its_retention_is_not_left_behind() {
 fn a_copied_dead_letter_counts_for_a_reader_that_the_mirror_does_not_copy() {
     let source = source_with_retries(&[]);
     send_as_rocketmq_4(&source, "%DLQ%mail", "job", &[("RETRY_TOPIC", "jobs")]);
-    let copy = refusing_copy(&source, "other", "mail has 1 dead letters");
+    source.run("ledgermq group delete-subscription mail jobs --yes");
+    let copy = refusing_copy(&source, "other", "mail has 1 dead letters of topic jobs");
 
     source.run("ledgermq dlq discard mail --all --yes");
     copy.run("ledgermq mirror promote dr --yes");
 }
 
 #[test]
-fn the_retries_of_a_group_that_reads_other_topics_stop_no_promotion() {
-    let (source, copy) = (source_with_retries(&["slow", "finished"]), Node::start());
+fn a_dead_letter_counts_after_its_topic_of_retries_was_deleted() {
+    let source = source_with_retries(&["failed"]);
+    source.run("ledgermq group update mail --max-attempts 1");
+    source.run("ledgermq receive %RETRY%mail -g mail --nack --wait 60s");
+    until("the dead letter", || source.stored("%DLQ%mail") == 1);
+    source.run("ledgermq topic delete %RETRY%mail --yes");
+    refusing_copy(&source, "*", "mail has 1 dead letters of topic jobs");
+}
+
+#[test]
+fn the_retries_and_dead_letters_of_another_topic_stop_no_promotion() {
+    let source = source_with_retries(&[]);
+    let of_results = [("RETRY_TOPIC", "results")];
+    send_as_rocketmq_4(&source, "%RETRY%mail", "held", &of_results);
+    send_as_rocketmq_4(&source, "%DLQ%mail", "failed", &of_results);
     lease_one(&source);
-    source.run("ledgermq receive %RETRY%mail -g mail --wait 60s; ledgermq send results --body result");
-    let port = source.port;
-    copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{port} --topics results --groups '*'"));
-    until("the copy", || copy.run("ledgermq mirror promote dr --dry-run || true").contains("leave nothing"));
-    copy.run("ledgermq mirror promote dr --yes");
-    assert_eq!(copy.bodies("results"), ["result"]);
+    source.run("ledgermq topic update %RETRY%mail --retention 1s");
+    until("the retention", || source.stored("%RETRY%mail") == 0);
+
+    copy_that_lists(&source, "*", "leave nothing").run("ledgermq mirror promote dr --yes");
+}
+
+#[test]
+fn another_consumer_group_neither_misses_nor_repeats_retries_in_silence() {
+    let source = source_with_retries(&["first", "second", "third"]);
+    source.run("ledgermq group create audit --from first; ledgermq receive %RETRY%mail -g audit --wait 60s");
+    source.run("ledgermq receive %RETRY%mail -g mail --max 2 --wait 60s");
+    let copy = refusing_copy(&source, "*", "audit has not finished 2 retries of topic jobs in %RETRY%mail");
+
+    source.run("ledgermq receive %RETRY%mail -g audit --max 2 --wait 60s");
+    let promoted = copy.run("ledgermq mirror promote dr --yes 2>&1");
+    assert!(promoted.contains("ledgermq group reset-offset audit %RETRY%mail --from last"), "{promoted}");
+    assert_eq!(copy.bodies("%RETRY%mail"), ["third"]);
+}
+
+#[test]
+fn dead_letters_beyond_the_records_that_an_inventory_reads_can_be_of_any_topic() {
+    let source = source_with_retries(&[]);
+    // 73 senders store 10,001 dead letters.
+    std::thread::scope(|scope| {
+        let send = || send_as_rocketmq_4(&source, "%DLQ%mail", "failed", &[("RETRY_TOPIC", "results")]);
+        for _ in 0..73 {
+            scope.spawn(move || (0..137).for_each(|_| send()));
+        }
+    });
+    copy_that_lists(&source, "*", "mail has 1 dead letters of unknown topics");
+}
+
+#[test]
+fn a_retry_without_a_first_topic_is_listed() {
+    let source = source_with_retries(&[]);
+    send_as_rocketmq_4(&source, "%RETRY%mail", "failed", &[("RETRY_TOPIC", "%DLQ%mail")]);
+    let copy = copy_that_lists(&source, "*", "leave nothing");
+    let promoted = copy.run("if ledgermq mirror promote dr --yes 2>&1; then exit 1; fi");
+    assert!(promoted.contains("1 messages of topic %RETRY%mail are not copied"), "{promoted}");
 }

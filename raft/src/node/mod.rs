@@ -34,8 +34,8 @@ pub use crate::membership::voters::VoterChange;
 pub use crate::mirrors::duties::Mirrors;
 pub use crate::mirrors::duties::reports::{CopyReport, LinkReport, MirrorReports};
 pub use crate::mirrors::duties::source::{
-    Inventory, MirrorClient, OwedQueue, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts,
-    SourceProgress, SourceQueue,
+    Inventory, MirrorClient, OwedQueue, OwedRetries, QueueRead, Retentions, SourceCursor, SourceDelayed,
+    SourceFacts, SourceProgress, SourceQueue,
 };
 pub use crate::options::{DiskMarks, NodeOptions, Retention, TransactionChecks, Tuning, WhenFull};
 pub use crate::reports::Reports;

@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use machine::MachineFailure;
 use machine::limits::PULL_BYTES_MAX;
-use machine::names::QueueKey;
+use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{MessagePlace, Query};
-use machine::request::Receipt;
 use tokio::time::Instant;
 
 use crate::group::Group;
@@ -14,18 +13,22 @@ use crate::requests::ask::Source;
 use crate::routing::Reply;
 
 impl<'a> Messages<'a> {
-    /// The records of the first receipts, which are all of one broker group: at least one, and as many as fit into an answer. `None`
+    /// The records at the first offsets, which are all of one broker group: at least one, and as many as fit into an answer. `None`
     /// for a message that is gone. Needs [`machine::features::FeatureLevel::OWN_JOBS`].
     ///
     /// # Errors
     /// If the broker group had no leader until the deadline.
     #[inline(never)]
-    pub fn records(self, receipts: &'a [Receipt], deadline: Instant) -> Reply<'a, Vec<Option<Bytes>>> {
+    pub fn records(
+        self,
+        group: RaftGroupId,
+        offsets: Vec<(QueueKey, u64)>,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<Option<Bytes>>> {
         Box::pin(async move {
-            let question = Query::Records(receipts.iter().map(|it| (it.queue, it.offset.0)).collect());
             let (places, records): (Vec<Option<MessagePlace>>, _) = self
                 .requests
-                .ask_records(receipts[0].group, question, Source::Leader, deadline, deadline)
+                .ask_records(group, Query::Records(offsets), Source::Leader, deadline, deadline)
                 .await?;
             let mut records = records.into_iter();
             Ok(places.into_iter().map(|place| place.and_then(|_| records.next())).collect())

@@ -52,7 +52,7 @@ pub struct ExportArgs {
     /// Leave out delayed messages that are not due yet
     #[arg(long)]
     no_delayed: bool,
-    /// For older nodes with access control: a consumer group that the user may read. Its progress does not change
+    /// Only if the cluster refuses the export without it: a consumer group that the user may read. Its progress does not change
     #[arg(long, short = 'g')]
     group: Option<String>,
     /// How long to repeat a read that fails

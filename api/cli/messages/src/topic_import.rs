@@ -66,7 +66,7 @@ pub struct ImportArgs {
     /// The file that keeps the progress until the import is complete [default: FILE.TOPIC.import; none for a pipe]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
-    /// For older nodes with access control, to continue an import: a consumer group that the user may read. Its progress does not change
+    /// Only if the cluster refuses to continue an import without it: a consumer group that the user may read. Its progress does not change
     #[arg(long, short = 'g')]
     group: Option<String>,
     /// Timeout for each message. Until then, a send is repeated if the topic is at its maximum rate or backlog

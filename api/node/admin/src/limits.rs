@@ -68,6 +68,10 @@ pub const SOURCE_TIER_WAIT_MAX: Duration = Duration::from_secs(6);
 pub const SOURCE_ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The lags that an inventory asks for at the same time.
 pub const INVENTORY_LAGS_AT_ONCE: usize = 32;
+/// The retries and dead letters whose records an inventory reads to find their topics. The topics of further ones are unknown.
+pub const INVENTORY_RECORDS_MAX: usize = 10_000;
+/// The same in bytes.
+pub const INVENTORY_RECORD_BYTES_MAX: usize = 64 << 20;
 /// Queues that one request reads at once.
 pub const SOURCE_READS_AT_ONCE: usize = 8;
 /// How long a request waits for a message.

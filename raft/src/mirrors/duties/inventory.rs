@@ -12,7 +12,7 @@ use machine::names::{QueueKey, RaftGroupId, TopicId};
 use tokio::time::Instant;
 
 use super::cursors::{Copied, Queues};
-use super::source::{MirrorClient, OwedQueue, SourceQueue};
+use super::source::{MirrorClient, OwedQueue, OwedRetries, SourceQueue};
 use super::{by_group, deleted, histories, in_time, links, outlived, queues_of, sentence, settings};
 use crate::duties::Duties;
 use crate::limits::{MIRROR_CURSOR_QUEUES, MIRROR_QUEUES_AT_ONCE};
@@ -40,7 +40,7 @@ pub(super) struct Comparison {
     /// The further queues of their originals. Only a promotion with `now` goes on without them.
     pub further: BTreeMap<TopicId, Vec<OwedQueue>>,
     /// See [`super::source::Inventory::retries`].
-    pub retries: Vec<OwedQueue>,
+    pub retries: Vec<OwedRetries>,
     /// Everything that neither the mirror nor the promotion can copy.
     pub left_behind: Vec<LeftBehind>,
     /// The queues that the source does not continue.

@@ -224,7 +224,7 @@ pub struct Inventory {
     /// The queues of the topics.
     pub queues: Vec<OwedQueue>,
     /// The queues with unfinished retries of RocketMQ 4. They can be of any topic.
-    pub retries: Vec<OwedQueue>,
+    pub retries: Vec<OwedRetries>,
     /// The rest, which cannot be copied.
     pub left_behind: Vec<LeftBehind>,
 }
@@ -279,6 +279,24 @@ impl OwedQueue {
         self.timers_changed_at
             .zip(earlier.timers_changed_at)
             .is_some_and(|(now, then)| now > then.max(earlier.position))
+    }
+}
+
+/// A queue of retries at the source, with the progress of their consumer group. A consumer that leases finishes them in any order.
+#[derive(Clone, Debug)]
+pub struct OwedRetries {
+    /// The queue, with the first offset that is needed.
+    pub queue: SourceQueue,
+    /// The first unread offset. 0: the source does not say.
+    pub unread: u64,
+    /// The unacked offsets below it.
+    pub unacked: BTreeSet<u64>,
+}
+
+impl OwedRetries {
+    /// Whether the consumer group has not finished the retry at an offset.
+    pub(super) fn is_needed(&self, offset: u64) -> bool {
+        offset >= self.unread || self.unacked.contains(&offset)
     }
 }
 

@@ -17,7 +17,7 @@ use machine::outcome::Outcome;
 use machine::request::NewTopic;
 
 use super::inventory::{Comparison, Promotion};
-use super::source::{SourceDelayed, SourceQueue};
+use super::source::{OwedRetries, SourceDelayed, SourceQueue};
 use super::{guard, in_time, sentence};
 use crate::latest::Latest;
 use crate::limits::{TAKE_OVER_BEHIND_MAX, TAKE_OVER_QUEUES_AT_ONCE};
@@ -44,7 +44,7 @@ impl Promotion<'_> {
         }
         let mut failures = Vec::new();
         for some in work.chunks(TAKE_OVER_QUEUES_AT_ONCE) {
-            let each: Vec<_> = some.iter().map(|(copy, queue)| self.take(copy, copy, queue)).collect();
+            let each: Vec<_> = some.iter().map(|(copy, queue)| self.take(copy, copy, queue, None)).collect();
             let results = join_all(each).await;
             for ((copy, _), result) in some.iter().zip(results) {
                 failures.extend(result.err().map(|why| LeftBehind::unknown(&copy.name, why)));
@@ -57,7 +57,7 @@ impl Promotion<'_> {
     pub async fn take_retries(&self, comparison: &Comparison) -> Vec<LeftBehind> {
         let mut found = Vec::new();
         for some in comparison.retries.chunks(TAKE_OVER_QUEUES_AT_ONCE) {
-            let each: Vec<_> = some.iter().map(|it| self.take_retries_of(&it.queue)).collect();
+            let each: Vec<_> = some.iter().map(|it| self.take_retries_of(it)).collect();
             let results = join_all(each).await;
             for (it, result) in some.iter().zip(results) {
                 let failed = |why| {
@@ -69,11 +69,12 @@ impl Promotion<'_> {
         found
     }
 
-    async fn take_retries_of(&self, queue: &SourceQueue) -> Result<Option<LeftBehind>, String> {
+    async fn take_retries_of(&self, retries: &OwedRetries) -> Result<Option<LeftBehind>, String> {
+        let queue = &retries.queue;
         let (mut rest, mut counts) = (Rest::new(queue, Taken::default()), BTreeMap::<String, u64>::new());
         let names: BTreeSet<&str> = self.copies.iter().map(|copy| copy.name.as_str()).chain([""]).collect();
         while let Some(messages) = rest.next(self).await? {
-            for (mut message, _) in messages {
+            for (mut message, _) in messages.into_iter().filter(|(it, _)| retries.is_needed(it.offset)) {
                 let topic = self.client.adopt_retry(&self.mirror.link, &[], &mut message)?;
                 if names.contains(topic.as_str()) {
                     *counts.entry(topic).or_default() += 1;
@@ -82,7 +83,7 @@ impl Promotion<'_> {
         }
         for copy in &self.copies {
             if counts.contains_key(&copy.name) {
-                self.take(copy, &self.retry_topic(queue).await?, queue).await?;
+                self.take(copy, &self.retry_topic(queue).await?, queue, Some(retries)).await?;
             }
         }
         Ok(counts.get("").map(|count| LeftBehind::new(&queue.topic, "", Cause::Messages(*count))))
@@ -109,8 +110,14 @@ impl Promotion<'_> {
         }
     }
 
-    /// Stores the messages of `copy` from a queue of the source in the same queue of `target`.
-    async fn take(&self, copy: &Topic, target: &Topic, queue: &SourceQueue) -> Result<(), String> {
+    /// Stores the messages of `copy` from a queue of the source in the same queue of `target`. `retries`: that queue has retries.
+    async fn take(
+        &self,
+        copy: &Topic,
+        target: &Topic,
+        queue: &SourceQueue,
+        retries: Option<&OwedRetries>,
+    ) -> Result<(), String> {
         self.duties.router.needs(FeatureLevel::HANDOVER).map_err(sentence)?;
         if self.mirror.paused {
             return Err("the mirror is paused".to_owned());
@@ -128,7 +135,7 @@ impl Promotion<'_> {
         let mut rest = Rest::new(queue, found.pop().flatten().ok_or("the topic was deleted here")?);
         let mut expected = rest.taken.next;
         while let Some(read) = rest.next(self).await? {
-            let shared = if copy.id == target.id {
+            let shared = if retries.is_none() {
                 self.confirm(group, lane.queue, queue).await?;
                 Vec::new()
             } else {
@@ -136,9 +143,14 @@ impl Promotion<'_> {
             };
             let mut messages = Vec::new();
             for (mut message, due) in read {
-                if copy.id == target.id
-                    || self.client.adopt_retry(&self.mirror.link, &shared, &mut message)? == copy.name
-                {
+                let is_wanted = match retries {
+                    None => true,
+                    Some(retries) => {
+                        retries.is_needed(message.offset)
+                            && self.client.adopt_retry(&self.mirror.link, &shared, &mut message)? == copy.name
+                    }
+                };
+                if is_wanted {
                     messages.push((message, due));
                 }
             }

@@ -1,9 +1,9 @@
 //! Lists dead letters, and resends, retries or discards them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use broker::names::DEAD_LETTERS;
-use broker::operations::letter_copies::{CopyResult, QuotaWait, original};
+use broker::names::{DEAD_LETTERS, RETRIES};
+use broker::operations::letter_copies::{CopyResult, QuotaWait, first_topic, original};
 use broker::{Administrator, Caller, Fault};
 use machine::catalog::{Catalog, Topic};
 use machine::command::LetterAction;
@@ -181,7 +181,14 @@ pub async fn handle(
         |results: Vec<request::ResendResult>| results.into_iter().map(|result| (result, false)).collect();
     for (number, group) in topic.queues.iter().enumerate() {
         let queue = QueueKey { topic: topic.id, number: number as u32 };
-        let at = as_expected(broker, (*group, queue), &request.places, deadline).await?;
+        let mut at = as_expected(broker, (*group, queue), &request.places, deadline).await?;
+        if handling != Handling::Discarded {
+            let offsets = at.iter().map(|at| request.places[*at].offset).collect();
+            let outdated = of_compacted_topics(broker, &catalog, (*group, queue), offsets, deadline).await?;
+            for at in at.extract_if(.., |at| outdated.contains(&request.places[*at].offset)) {
+                results[at] = wire_result(request::ResendResult::Compacted);
+            }
+        }
         let offsets: Vec<u64> = at.iter().map(|at| request.places[*at].offset).collect();
         if offsets.is_empty() {
             continue;
@@ -225,32 +232,74 @@ pub async fn handle(
 /// until the command is applied: the id of a topic is never reused (rule R10).
 async fn as_expected(
     broker: &Administrator<'_>,
-    (group, queue): (RaftGroupId, QueueKey),
+    letters: (RaftGroupId, QueueKey),
     places: &[DeadLetterPlace],
     deadline: Instant,
 ) -> Result<Vec<usize>, Fault> {
     let mut kept = Vec::new();
     let mut unchecked = BTreeMap::<u64, Vec<usize>>::new();
-    for (at, place) in places.iter().enumerate().filter(|(_, place)| place.queue == queue.number) {
+    for (at, place) in places.iter().enumerate().filter(|(_, place)| place.queue == letters.1.number) {
         match place.message_id.is_some() || place.dead_lettered_unix_ms.is_some() {
             true => unchecked.entry(place.offset).or_default().push(at),
             false => kept.push(at),
         }
     }
     let with_records = places.iter().any(|place| place.message_id.is_some());
-    while let Some(from) = unchecked.keys().next().copied() {
-        let max = unchecked.len().min(DEAD_LETTERS_PAGE_MAX);
+    let offsets = unchecked.keys().copied().collect();
+    each_letter(broker, letters, (offsets, with_records), deadline, |letter| {
+        kept.extend(unchecked[&letter.offset.0].iter().filter(|at| is_expected(&places[**at], letter)));
+    })
+    .await?;
+    kept.sort_unstable();
+    Ok(kept)
+}
+
+/// Those of the offsets with an open dead letter whose old value must not follow newer ones. The state machine refuses the dead
+/// letters that have failed in a compacted topic. It does not know the first topic of a copy, or of a retry.
+async fn of_compacted_topics(
+    broker: &Administrator<'_>,
+    catalog: &Catalog,
+    letters: (RaftGroupId, QueueKey),
+    offsets: BTreeSet<u64>,
+    deadline: Instant,
+) -> Result<BTreeSet<u64>, Fault> {
+    let mut found = BTreeSet::new();
+    if !catalog.topics.values().any(|topic| topic.settings.is_compacted()) {
+        return Ok(found);
+    }
+    let retries: BTreeSet<_> =
+        catalog.topics.values().filter(|it| it.name.starts_with(RETRIES)).map(|it| it.id).collect();
+    each_letter(broker, letters, (offsets, true), deadline, |letter| {
+        if letter.resent.is_none()
+            && (letter.is_copy() || retries.contains(&letter.from.topic))
+            && let Ok(record) = MessageRecord::decode(&letter.record)
+            && let Some(topic) = first_topic(&record).and_then(|name| catalog.topics.get(name))
+            && topic.settings.is_compacted()
+        {
+            found.insert(letter.offset.0);
+        }
+    })
+    .await?;
+    Ok(found)
+}
+
+/// Calls `each` with the dead letters that a queue has at these offsets.
+async fn each_letter(
+    broker: &Administrator<'_>,
+    (group, queue): (RaftGroupId, QueueKey),
+    (mut offsets, with_records): (BTreeSet<u64>, bool),
+    deadline: Instant,
+    mut each: impl FnMut(&request::DeadLetter),
+) -> Result<(), Fault> {
+    while let Some(from) = offsets.first().copied() {
+        let max = offsets.len().min(DEAD_LETTERS_PAGE_MAX);
         let wanted = DeadLettersWanted { group, queue, from, max, with_records };
         let page = broker.node.search().dead_letters(&wanted, deadline).await?;
         let Some(last) = page.last().map(|letter| letter.offset.0.max(from)) else { break };
-        for letter in &page {
-            let asking = unchecked.remove(&letter.offset.0).unwrap_or_default();
-            kept.extend(asking.into_iter().filter(|at| is_expected(&places[*at], letter)));
-        }
-        unchecked.retain(|offset, _| *offset > last);
+        page.iter().filter(|letter| offsets.contains(&letter.offset.0)).for_each(&mut each);
+        offsets.retain(|offset| *offset > last);
     }
-    kept.sort_unstable();
-    Ok(kept)
+    Ok(())
 }
 
 fn is_expected(place: &DeadLetterPlace, letter: &request::DeadLetter) -> bool {

@@ -13,22 +13,32 @@ use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::handover::{Cause, DeadLetterCount, LeftBehind, QueueOwed};
 use machine::limits::DELAYED_PAGE_BYTES;
 use machine::mirrors::matches;
-use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
+use machine::names::{QueueKey, RaftGroupId, TopicId};
+use machine::query::CursorPlace;
 use machine::request::RequestError;
 use machine::rules::keeping::{self, Need};
 use proto::admin::{
     self, OwedQueue, ReadDelayedRequest, ReadDelayedResponse, ReadInventoryRequest, ReadInventoryResponse,
     SourceQueues,
 };
+use raft::limits::MIRROR_UNACKED_AT_ONCE;
 use tokio::time::Instant;
 
 use crate::limits::{INVENTORY_LAGS_AT_ONCE, SOURCE_ELECTION_WAIT_MAX};
 use crate::mirrors::bounds::{check_patterns, check_queues};
-use crate::mirrors::retries;
+use crate::mirrors::origins::Origins;
 use crate::mirrors::source::{id, readable};
+use crate::mirrors::{dead_letters, retries};
 
-/// Names of topics, by consumer group.
-type TopicsRead<'a> = BTreeMap<ConsumerGroupId, BTreeSet<&'a str>>;
+/// The answers of broker groups.
+#[derive(Default)]
+struct Answers {
+    /// The queues, each after its first unexpired offset.
+    queues: Vec<(u64, QueueOwed)>,
+    /// The cursors with unfinished retries.
+    places: Vec<CursorPlace>,
+    dead_letters: Vec<DeadLetterCount>,
+}
 
 /// An inventory while it is taken.
 struct Inventory<'a> {
@@ -39,6 +49,8 @@ struct Inventory<'a> {
     /// The requested topics that can be read, and the topics for the retries of the selected consumer groups.
     topics: BTreeMap<TopicId, &'a Topic>,
     answer: ReadInventoryResponse,
+    /// The unacked retries that the answer lists.
+    unacked: usize,
 }
 
 pub(crate) async fn read(
@@ -53,16 +65,18 @@ pub(crate) async fn read(
         ReadInventoryResponse { cluster_id: id(broker, deadline).await?.to_string(), ..Default::default() };
     let deadline = deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX);
     let catalog = &*broker.node.mirrors().confirmed_catalog(deadline).await?;
-    let mut inventory = Inventory { broker, caller, catalog, request, topics: BTreeMap::new(), answer };
+    let mut inventory =
+        Inventory { broker, caller, catalog, request, topics: BTreeMap::new(), answer, unacked: 0 };
     inventory.choose_topics();
     let asked: Vec<_> = catalog.groups.iter().map(|group| inventory.ask(*group, deadline)).collect();
     let found = join_all(asked).await;
-    let (mut queues, mut dead_letters) = (Vec::new(), Vec::new());
+    let Answers { mut queues, mut places, mut dead_letters } = Answers::default();
     for (group, found) in catalog.groups.iter().zip(found) {
         match found {
-            Ok((owed, counts)) => {
-                queues.extend(owed);
-                dead_letters.extend(counts);
+            Ok(answers) => {
+                queues.extend(answers.queues);
+                places.extend(answers.places);
+                dead_letters.extend(answers.dead_letters);
             }
             // Any broker group can have retries and dead letters of a topic.
             Err(error) => {
@@ -71,15 +85,16 @@ pub(crate) async fn read(
         }
     }
     inventory.add_queues(&queues);
-    let read = inventory.topics_read(&queues);
-    Box::pin(inventory.add_leased_retries(&queues, &read, deadline)).await;
     inventory.add_other_readers(&queues, deadline).await;
     if let Err(error) = Box::pin(inventory.add_new_groups(&queues, deadline)).await {
         inventory.list("", "", Cause::Unknown(format!("the source cannot list its subscriptions: {error}")));
     }
     inventory.add_behind_spread(deadline).await;
-    inventory.add_dead_letters(&dead_letters, &read);
     inventory.add_skipped(Box::pin(broker::ended::skipped(broker, deadline)).await);
+    // The records come last: they can use up the time, and then only their topics are unknown.
+    let mut origins = Origins::new(broker, caller, deadline);
+    Box::pin(inventory.add_retries(&queues, places, &mut origins)).await;
+    Box::pin(inventory.add_dead_letters(&queues, &dead_letters, &mut origins)).await;
     Ok(inventory.answer)
 }
 
@@ -121,13 +136,12 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    /// The queues in a broker group, each after its first unexpired offset, and the dead letters there.
-    async fn ask(
-        &self,
-        group: RaftGroupId,
-        deadline: Instant,
-    ) -> Result<(Vec<(u64, QueueOwed)>, Vec<DeadLetterCount>), RequestError> {
+    async fn ask(&self, group: RaftGroupId, deadline: Instant) -> Result<Answers, RequestError> {
         let mirrors = self.broker.node.mirrors();
+        let of_retries = self.topics.values().filter(|topic| topic.name.starts_with(RETRIES));
+        let of_retries = of_retries.flat_map(|topic| topic.queues_of(group)).collect();
+        // The progress comes first. A retry that it shows as finished has then left its next retry or its dead letter already.
+        let places = retries::places(self.broker.node, group, of_retries, deadline).await?;
         let queues = self.topics.values().flat_map(|topic| topic.queues_of(group)).collect();
         let owed = mirrors.owed(group, queues, deadline).await?;
         let letters = self
@@ -138,17 +152,16 @@ impl<'a> Inventory<'a> {
             .flat_map(|topic| topic.queues_of(group))
             .collect();
         let unexpired = mirrors.unexpired(group, self.topics.values().copied().collect(), deadline).await?;
-        let owed =
+        let queues =
             owed.into_iter().map(|it| (unexpired.get(&it.queue).copied().unwrap_or(it.first), it)).collect();
-        Ok((owed, mirrors.dead_letters(group, letters, deadline).await?))
+        Ok(Answers { queues, places, dead_letters: mirrors.dead_letters(group, letters, deadline).await? })
     }
 
     fn add_queues(&mut self, queues: &[(u64, QueueOwed)]) {
         let (mut counted, mut open) = (BTreeSet::new(), BTreeMap::new());
         for (unexpired, owed) in queues {
             let topic = self.topics[&owed.queue.topic];
-            if let Some(group) = topic.name.strip_prefix(RETRIES) {
-                self.add_retries(topic, group, owed);
+            if topic.name.starts_with(RETRIES) {
                 continue;
             }
             self.answer
@@ -290,70 +303,52 @@ impl<'a> Inventory<'a> {
         true
     }
 
-    fn add_retries(&mut self, topic: &Topic, group: &str, owed: &QueueOwed) {
-        let cursor = owed.readers.iter().find(|(id, _)| *id == self.catalog.consumers[group].id);
-        let first = cursor.map_or(0, |(_, offset)| *offset).max(owed.first);
-        if first >= owed.end && owed.delayed == 0 {
-            return;
-        }
-        if self.may(Action::Subscribe, Target::topic(&topic.name)) {
-            self.answer.retries.push(wire_queue(topic, owed, first));
-        } else {
-            let why = format!(
-                "consumer group {group} has retries: allow the user of the mirror to subscribe to this consumer group"
-            );
-            self.list("", group, Cause::Unknown(why));
-        }
+    /// Whether an item about a topic of this name can concern the promotion. An empty name stands for any topic.
+    fn is_requested(&self, topic: &str) -> bool {
+        topic.is_empty() || self.catalog.topics.get(topic).is_some_and(|it| self.topics.contains_key(&it.id))
     }
 
-    /// The requested topics in which each consumer group has a cursor.
-    fn topics_read(&self, queues: &[(u64, QueueOwed)]) -> TopicsRead<'a> {
-        let mut read = TopicsRead::new();
-        for (_, owed) in queues {
-            let topic: &'a Topic = self.topics[&owed.queue.topic];
-            for (reader, _) in owed.readers.iter().filter(|_| !topic.name.starts_with(RETRIES)) {
-                read.entry(*reader).or_default().insert(topic.name.as_str());
-            }
-        }
-        read
-    }
-
-    /// Lists the progress in topics of retries that a promotion cannot take over: see [`retries`]. The retries of a consumer group
-    /// that reads no requested topic stay at the source anyway.
-    async fn add_leased_retries(
+    /// Hands over the unfinished retries of the selected consumer groups, and lists those that cannot be taken over.
+    async fn add_retries(
         &mut self,
         queues: &[(u64, QueueOwed)],
-        read: &TopicsRead<'_>,
-        deadline: Instant,
+        places: Vec<CursorPlace>,
+        origins: &mut Origins<'_>,
     ) {
-        let (broker, catalog, mut unfinished) = (self.broker, self.catalog, BTreeMap::new());
-        for (_, owed) in queues {
-            let topic = self.topics[&owed.queue.topic];
-            if let Some(group) = topic.name.strip_prefix(RETRIES).and_then(|name| catalog.consumers.get(name))
-                && read.contains_key(&group.id)
-                && owed.readers.iter().any(|(id, unacked)| *id == group.id && *unacked < owed.end)
-            {
-                unfinished.insert(topic.id, (topic, group));
+        let catalog = self.catalog;
+        let names: BTreeMap<_, _> = catalog.consumers.values().map(|it| (it.id, it.name.as_str())).collect();
+        let owed = queues.iter().map(|(_, owed)| (self.topics[&owed.queue.topic], owed));
+        for retries in retries::by_topic(catalog, owed, places) {
+            for (owed, place) in retries.of_owner() {
+                self.hand_over(retries.topic, names[&retries.owner], owed, place);
             }
-        }
-        let unfinished: Vec<_> = unfinished.into_values().collect();
-        for some in unfinished.chunks(INVENTORY_LAGS_AT_ONCE) {
-            let asked: Vec<_> =
-                some.iter().map(|(topic, group)| broker.cursors(topic, Some(group.id), deadline)).collect();
-            for ((topic, group), places) in some.iter().zip(join_all(asked).await) {
-                let places = places.unwrap_or_else(|error| {
-                    let why = format!("the source cannot read the progress in {}: {error}", topic.name);
-                    self.list("", &group.name, Cause::Unknown(why));
-                    Vec::new()
-                });
-                for origin in &read[&group.id] {
-                    let found = places
-                        .iter()
-                        .filter_map(|it| retries::obstacle(origin, &group.name, &topic.name, &it.state));
-                    self.answer.left_behind.extend(found.map(wire_item));
+            for (origin, reader, cause) in retries.left_behind(origins).await {
+                if self.is_requested(&origin) {
+                    self.list(&origin, names[&reader], cause);
                 }
             }
         }
+    }
+
+    fn hand_over(&mut self, topic: &Topic, group: &str, owed: &QueueOwed, place: &CursorPlace) {
+        let mut unacked: Vec<u64> = place.unacked.iter().copied().filter(|it| *it >= owed.first).collect();
+        let mut unread_offset = place.next.clamp(owed.first, owed.end);
+        let first = unacked.first().copied().unwrap_or(unread_offset);
+        if first >= owed.end && owed.delayed == 0 {
+            return;
+        }
+        if !self.may(Action::Subscribe, Target::topic(&topic.name)) {
+            let why = format!(
+                "consumer group {group} has retries: allow the user of the mirror to subscribe to this consumer group"
+            );
+            return self.list("", group, Cause::Unknown(why));
+        }
+        if self.unacked + unacked.len() > MIRROR_UNACKED_AT_ONCE {
+            self.list("", group, Cause::Unacked);
+            (unread_offset, unacked) = (first, Vec::new());
+        }
+        self.unacked += unacked.len();
+        self.answer.retries.push(OwedQueue { unread_offset, unacked, ..wire_queue(topic, owed, first) });
     }
 
     /// Lists the topics that keep skipped messages. An older copy would delete those, and the source does not know its version.
@@ -378,25 +373,31 @@ impl<'a> Inventory<'a> {
     }
 
     /// A dead letter without a known origin counts if its consumer group is copied, or reads a requested topic.
-    fn add_dead_letters(&mut self, counts: &[DeadLetterCount], read: &TopicsRead<'_>) {
-        let reads =
-            |group: &str| self.catalog.consumers.get(group).is_some_and(|it| read.contains_key(&it.id));
-        let names: BTreeMap<_, _> =
-            self.catalog.topics.values().map(|it| (it.id, it.name.as_str())).collect();
-        let mut sums = BTreeMap::new();
-        for letters in counts {
-            let group = &names[&letters.topic][DEAD_LETTERS.len()..];
-            let is_of_group =
-                |id: &TopicId| names.get(id).is_some_and(|name| check::name::is_system_topic(name));
-            let topic = match letters.from.filter(|from| !is_of_group(from)) {
-                Some(from) if self.topics.contains_key(&from) => names[&from],
-                None if self.is_selected(group) || reads(group) => "",
-                _ => continue,
-            };
-            *sums.entry((topic, group)).or_default() += letters.count;
-        }
-        for ((topic, group), count) in sums {
-            self.list(topic, group, Cause::DeadLetters(count));
+    async fn add_dead_letters(
+        &mut self,
+        queues: &[(u64, QueueOwed)],
+        counts: &[DeadLetterCount],
+        origins: &mut Origins<'_>,
+    ) {
+        let catalog = self.catalog;
+        let of_requested =
+            queues.iter().filter(|(_, it)| !self.topics[&it.queue.topic].name.starts_with(RETRIES));
+        let readers: BTreeSet<_> = of_requested.flat_map(|(_, it)| &it.readers).map(|(id, _)| *id).collect();
+        let mut all: Vec<_> = dead_letters::by_topic(catalog, counts)
+            .into_iter()
+            .map(|letters| {
+                let reads = catalog.consumers.get(letters.group()).is_some_and(|it| readers.contains(&it.id));
+                (reads || self.is_selected(letters.group()), letters)
+            })
+            .collect();
+        // The dead letters of other consumer groups must not use up the records that may be read.
+        all.sort_by_key(|(is_concerned, _)| !is_concerned);
+        for (is_concerned, letters) in all {
+            for (origin, count) in letters.count(origins).await {
+                if self.is_requested(&origin) && (is_concerned || !origin.is_empty()) {
+                    self.list(&origin, letters.group(), Cause::DeadLetters(count));
+                }
+            }
         }
     }
 }
@@ -442,6 +443,7 @@ fn wire_queue(topic: &Topic, owed: &QueueOwed, first_offset: u64) -> OwedQueue {
         unexpired_offset: owed.first,
         timers_changed_at: owed.timers_changed_at,
         position: owed.position,
+        ..OwedQueue::default()
     }
 }
 
@@ -451,13 +453,19 @@ pub(super) fn wire_item(LeftBehind { kind, topic, group, messages, text }: LeftB
 
 /// The inventory of a source, for the cluster that promotes its copies.
 pub fn inventory(answer: ReadInventoryResponse) -> raft::node::Inventory {
+    let source = |it: &OwedQueue| raft::node::SourceQueue {
+        topic: it.topic.clone(),
+        original: it.id,
+        queue: it.queue,
+        offset: it.first_offset,
+    };
+    let retries = |it: OwedQueue| raft::node::OwedRetries {
+        queue: source(&it),
+        unread: it.unread_offset.min(it.end_offset),
+        unacked: it.unacked.into_iter().collect(),
+    };
     let queue = |it: OwedQueue| raft::node::OwedQueue {
-        queue: raft::node::SourceQueue {
-            topic: it.topic,
-            original: it.id,
-            queue: it.queue,
-            offset: it.first_offset,
-        },
+        queue: source(&it),
         end: it.end_offset,
         delayed: it.delayed,
         timers_changed_at: it.timers_changed_at,
@@ -473,7 +481,7 @@ pub fn inventory(answer: ReadInventoryResponse) -> raft::node::Inventory {
     };
     raft::node::Inventory {
         queues: answer.queues.into_iter().map(queue).collect(),
-        retries: answer.retries.into_iter().map(queue).collect(),
+        retries: answer.retries.into_iter().map(retries).collect(),
         left_behind: answer.left_behind.into_iter().map(item).collect(),
     }
 }

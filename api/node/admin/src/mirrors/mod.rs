@@ -4,8 +4,10 @@
 mod bounds;
 mod certificates;
 pub(crate) mod cursors;
+mod dead_letters;
 pub mod inventory;
 pub mod keeping;
+mod origins;
 mod retries;
 pub mod source;
 

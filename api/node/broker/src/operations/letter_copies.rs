@@ -47,6 +47,13 @@ pub fn original(mut copy: MessageRecord) -> (MessageRecord, u16) {
     (MessageRecord { due_ms: None, half: false, ..copy }, attempts)
 }
 
+/// The topic that a retry or a dead letter was first sent to; `None` if its record does not say.
+pub fn first_topic(record: &MessageRecord) -> Option<&str> {
+    let named = record.properties.iter().find(|(name, _)| name == RETRY_TOPIC);
+    let topic = named.map_or(&record.topic, |(_, topic)| topic);
+    Some(topic.as_str()).filter(|topic| !topic.is_empty() && !check::name::is_system_topic(topic))
+}
+
 /// The queue in which the original of a copy was.
 fn original_queue(copy: &MessageRecord) -> Option<u32> {
     let (_, place) = copy.properties.iter().find(|(name, _)| name == PLACE)?;
@@ -159,9 +166,6 @@ impl Administrator<'_> {
             return Ok(CopyResult::Refused(Fault::BadRequest(why)));
         }
         let topic = match catalog.topics.get(&record.topic) {
-            Some(topic) if topic.settings.is_compacted() => {
-                return Ok(CopyResult::Ended(ResendResult::Compacted));
-            }
             Some(topic) if (topic.kind == TopicType::Lite) == record.lite_topic.is_some() => topic,
             _ => return Ok(CopyResult::Ended(ResendResult::TopicGone)),
         };

@@ -44,7 +44,8 @@ pub(super) async fn mark(
     let mut identities = BTreeSet::new();
     let mut rest = &jobs[..];
     while !rest.is_empty() {
-        let records = node.messages().records(rest, deadline).await?;
+        let offsets = rest.iter().map(|job| (job.queue, job.offset.0)).collect();
+        let records = node.messages().records(rest[0].group, offsets, deadline).await?;
         let read;
         (read, rest) = rest.split_at(records.len());
         for (job, record) in read.iter().zip(records) {

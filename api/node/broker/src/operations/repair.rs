@@ -90,15 +90,6 @@ impl Administrator<'_> {
         }
         let Ok(record) = MessageRecord::decode(&letter.record) else { return Ok(ResendResult::Unknown) };
         let record = fresh_retry(record);
-        let (catalog, origin) =
-            (self.node.catalog(), record.properties.iter().find(|(name, _)| name == RETRY_TOPIC));
-        // The state machine does not know the topic of a copy.
-        if origin
-            .and_then(|(_, topic)| catalog.topics.get(topic))
-            .is_some_and(|topic| topic.settings.is_compacted())
-        {
-            return Ok(ResendResult::Compacted);
-        }
         let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
         let send_id = Some(hash128(&place.concat()));
         let message = NewMessage {
@@ -108,7 +99,7 @@ impl Administrator<'_> {
             has_spent_timer_key: true,
             ..record.into()
         };
-        let level = catalog.feature_level;
+        let level = self.node.catalog().feature_level;
         let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
         let copy = publish(message, retries, node);
         let mark = Mark { group, queue, offset, kind: MarkKind::Retried };

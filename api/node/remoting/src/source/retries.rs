@@ -1,6 +1,7 @@
 //! Moves a retry of another LedgerMQ cluster here. A retry has the number of its first message, which becomes the dead letter after
 //! the last attempt. That number contains the id of the topic, and the copy has another id.
 
+use broker::operations::letter_copies::first_topic;
 use bytes::Bytes;
 use machine::mirrors::Mirror;
 use machine::names::{QueueKey, TopicId};
@@ -40,7 +41,7 @@ pub fn origin(record: &Bytes) -> Result<(String, Option<TopicId>), RecordError> 
 
 /// The name of the topic of a retry's first message, and its place if the retry has one.
 fn first_message(retry: &MessageRecord) -> (String, Option<(QueueKey, u64)>) {
-    let topic = property(retry, names::RETRY_TOPIC).unwrap_or_default().to_owned();
+    let topic = first_topic(retry).unwrap_or_default().to_owned();
     (topic, property(retry, names::PLACE).and_then(|number| queued(number.parse().ok()?)))
 }
 

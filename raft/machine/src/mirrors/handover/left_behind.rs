@@ -50,6 +50,12 @@ pub enum Cause {
     ChangedTimers,
     /// Messages that a consumer group gets again from a topic for retries.
     Retries(u64),
+    /// Retries that another consumer group than their own reads from this topic, and has not finished.
+    RetriesOfOthers(String, u64),
+    /// Such a consumer group has finished retries in this topic that are copied for their own consumer group.
+    FinishedRetriesOfOthers(String),
+    /// Unacked retries that retention has taken out of this topic.
+    RemovedRetries(String, u64),
     /// Retries in this cluster that have outlived an earlier topic with the name of the copy.
     OldRetries {
         /// Their number.
@@ -154,6 +160,28 @@ impl LeftBehind {
                 Some(count),
                 format!(
                     "{count} retries of {reader} are not copied: let its consumers finish them at the source"
+                ),
+            ),
+            Cause::RetriesOfOthers(retries, count) => (
+                "retries",
+                Some(count),
+                format!(
+                    "{reader} has not finished {count} retries of {of} in {retries}, and its progress there is not copied: at the \
+                     source, let its consumers finish them, or delete its subscription to {retries}"
+                ),
+            ),
+            Cause::FinishedRetriesOfOthers(retries) => {
+                return LeftBehind {
+                    topic: topic.to_owned(),
+                    ..LeftBehind::new(&retries, group, Cause::FinishedGroup)
+                };
+            }
+            Cause::RemovedRetries(retries, count) => (
+                "deleted",
+                Some(count),
+                format!(
+                    "{reader} needs {count} retries of {of} that retention has removed from {retries}: let its consumers \
+                     acknowledge them at the source"
                 ),
             ),
             Cause::OldRetries { count, others } => {
