@@ -139,6 +139,9 @@ fn a_dead_letter_from_a_file_is_no_repeat_of_its_original() {
         node.fails(0, &format!("ledgermq send {command}"), &["1 repeat,"]);
     }
     assert_eq!((node.stored("jobs"), node.stored("other")), (2, 1));
+
+    node.run("sed 's/\"job\"/\"corrected\"/' letters > corrected; ledgermq send jobs --from-file corrected");
+    assert_eq!(sorted_bodies(&node, "jobs"), ["corrected", "job", "job"]);
 }
 
 #[test]

@@ -84,12 +84,12 @@ pub(super) async fn resend(
     let copy = NewMessage {
         record: MessageRecord { properties, born_ms, due_ms, half, trace_context: None, ..record },
         reserved,
-        // With an id of its own the copy repeats neither its original nor an earlier copy.
-        dead_letter_id: Some(MessageIds::new().next()),
         is_committed: half,
         has_spent_timer_key: true,
         ..NewMessage::default()
     };
+    // With a new id the copy repeats neither its original nor an earlier copy.
+    let copy = copy.with_own_key(&MessageIds::new().next());
     publish(broker, caller, copy).await
 }
 
@@ -107,7 +107,7 @@ async fn publish(
     // The id is new, so without a dedup property a repeat is only an earlier attempt of this send.
     let has_property =
         broker.node.catalog().topics.get(&topic).is_some_and(|it| it.settings.dedup_property.is_some());
-    let can_repeat = has_property && message.dead_letter_id.is_none();
+    let can_repeat = has_property && message.own_key.is_none();
     let SendResult { message_id, outcome } = producer.send(vec![message], None).await?.remove(0);
     outcome.map(|accepted| SendMessageResponse { message_id, repeat: can_repeat && accepted.is_repeat })
 }

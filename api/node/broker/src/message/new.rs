@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use machine::hash::hash128;
 use store::record::MessageRecord;
 use wire::properties::{BROKER_PROPERTIES, ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 
+use super::content::content_hash;
 use crate::check::Rules;
 
 /// A message that is not checked yet, and what its producer has chosen about it.
@@ -34,9 +36,9 @@ pub struct NewMessage {
     /// Whether its sender says that a topic has held it regardless of its type, as after a change of the type. A send believes only
     /// a caller that [may pass the limits](crate::Broker::may_pass_limits) of the topic.
     pub may_have_other_type: bool,
-    /// For a dead letter from a file that returns to its own topic: its old id. For a copy that an operator sends: a new id. See
-    /// [`super::publish::business_key_of_new`].
-    pub dead_letter_id: Option<String>,
+    /// For a dead letter from a file that returns to its own topic, and for a copy that an operator sends: see
+    /// [`NewMessage::with_own_key`].
+    pub own_key: Option<u128>,
     /// Whether its transaction ends with its send, so that an interrupted import leaves none open.
     pub is_committed: bool,
     /// Whether its timer key is only a property: the message was due before it was copied, and must replace no timer.
@@ -50,6 +52,14 @@ impl From<MessageRecord> for NewMessage {
 }
 
 impl NewMessage {
+    /// Keeps a topic's dedup property from taking the message for a repeat of its original. It repeats only a message with the same
+    /// `id` here and the same content: an operator can correct a dead letter twice, and two dead letters can share an id.
+    #[must_use]
+    pub fn with_own_key(self, id: &str) -> NewMessage {
+        let own_key = hash128(&[&content_hash(&self.record).to_be_bytes()[..], id.as_bytes()].concat());
+        NewMessage { own_key: Some(own_key), ..self }
+    }
+
     /// Removes an empty tag, key or message group: Go and Rust clients send them for none. Also removes properties that the
     /// broker adds to a delivered message, so that a received message can be sent again.
     pub(crate) fn tidy(&mut self) {

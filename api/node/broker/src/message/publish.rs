@@ -181,8 +181,8 @@ pub(crate) fn business_key_of(record: &MessageRecord, settings: &TopicSettings) 
 /// is stored, and a second send of the file is a repeat.
 pub(crate) fn business_key_of_new(message: &NewMessage, settings: &TopicSettings) -> Option<u128> {
     let key = business_key_of(&message.record, settings).filter(|_| !message.was_accepted)?;
-    let of_letter = |id: &String| hash128(&[&key.to_be_bytes()[..], id.as_bytes()].concat()).max(1);
-    Some(message.dead_letter_id.as_ref().map_or(key, of_letter))
+    let of_letter = |own: u128| hash128(&[key, own].map(u128::to_be_bytes).concat()).max(1);
+    Some(message.own_key.map_or(key, of_letter))
 }
 
 /// The timer key of a new message. A retry has the property of its original, and must replace nothing.

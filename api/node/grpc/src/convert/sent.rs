@@ -81,11 +81,13 @@ pub fn exported_message(mut message: Message) -> Result<NewMessage, Fault> {
     message.user_properties.extend(spent_key.map(|key| (TIMER_KEY.to_owned(), key)));
     let mut new = new_message(message)?;
     new.record.in_queue_order = queue.is_some();
+    if let Some(id) = dead_letter_id {
+        new = new.with_own_key(&id);
+    }
     Ok(NewMessage {
         queue,
         reserved: flags.map(Flags::property).into_iter().collect(),
         rules: check::Rules::Exported,
-        dead_letter_id,
         is_committed,
         may_have_other_type,
         has_spent_timer_key,
