@@ -113,6 +113,16 @@ fn a_retry_or_a_resend_says_that_a_message_waits_in_the_topic_of_retries() {
 }
 
 #[test]
+fn a_resend_into_the_dead_letters_of_another_consumer_group_warns_first() {
+    let node = node_with_a_dead_letter();
+    node.run("ledgermq group create repair --from first --max-attempts 1");
+    node.run("ledgermq receive %DLQ%mail -g repair --wait 60s --nack");
+    until("the second dead letter", || node.stored("%DLQ%repair") == 1);
+    node.fails(2, "ledgermq dlq resend repair --all", &["new open dead letter of consumer group mail"]);
+    assert_eq!(node.stored("%DLQ%mail"), 1);
+}
+
+#[test]
 fn a_failed_retry_from_a_compacted_topic_is_not_sent_again() {
     let node = Node::start();
     node.run("ledgermq topic create prices --compact; ledgermq group create g --from first --max-attempts 1");

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::access::{Broker, ClientError};
+use machine::catalog::DEAD_LETTERS_PREFIX;
 use proto::admin;
 use proto::admin::resend_result::Kind;
 use serde_json::{Value, json};
@@ -186,11 +187,18 @@ fn print_advice(counts: &BTreeMap<String, u64>) {
 }
 
 /// Warns of topics that are read-only, or that these dead letters take above their maximum backlog. The broker has accepted them
-/// before, so it does not refuse them. A user who may not read a topic gets no warning.
+/// before, so it does not refuse them. Also warns if they become dead letters of another consumer group. A user who may not read a topic gets no warning.
 async fn warn_of_topics(broker: &Broker, letters: &[admin::DeadLetter]) {
     let mut counts = BTreeMap::<&str, u64>::new();
     letters.iter().for_each(|letter| *counts.entry(&letter.topic).or_default() += 1);
     for (name, count) in counts.into_iter().filter(|(name, _)| !name.is_empty()) {
+        if let Some(owner) = name.strip_prefix(DEAD_LETTERS_PREFIX) {
+            note(&format!(
+                "warning: this appends {} to topic {name}. Each is a new open dead letter of consumer group {owner}, even if \
+                 {owner} has finished it: use `ledgermq dlq retry` instead",
+                counted(count, "message")
+            ));
+        }
         let request = admin::DescribeTopicRequest { name: name.to_owned() };
         let topic = ask!(broker.describe_topic(request)).ok().and_then(|it| it.topic);
         let Some(settings) = topic.and_then(|topic| topic.settings) else { continue };
