@@ -131,8 +131,9 @@ fn a_failed_retry_from_a_compacted_topic_is_not_sent_again() {
     }
     node.run("ledgermq receive %RETRY%g -g g --max 2 --nack --wait 60s");
     testkit::until("the dead letters", || node.stored("%DLQ%g") == 2);
-    for handling in ["resend --yes", "retry"] {
-        let refused = node.ends(1, &format!("ledgermq dlq {handling} g --all"));
+    // Released versions of `dlq resend` exit with 0 if they leave such a dead letter open.
+    for (code, handling) in [(0, "resend --yes"), (1, "retry")] {
+        let refused = node.ends(code, &format!("ledgermq dlq {handling} g --all"));
         assert!(refused.out.contains("compacted topic"), "{refused:?}");
     }
     assert_eq!(node.bodies("%RETRY%g"), ["prices", "orders", "orders"]);

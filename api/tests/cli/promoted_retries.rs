@@ -113,8 +113,36 @@ fn another_consumer_group_neither_misses_nor_repeats_retries_in_silence() {
 
     source.run("ledgermq receive %RETRY%mail -g audit --max 2 --wait 60s");
     let promoted = copy.run("ledgermq mirror promote dr --yes 2>&1");
-    assert!(promoted.contains("ledgermq group reset-offset audit %RETRY%mail --from last"), "{promoted}");
+    assert!(promoted.contains("audit has finished the retries of topic jobs"), "{promoted}");
     assert_eq!(copy.bodies("%RETRY%mail"), ["third"]);
+}
+
+#[test]
+fn a_copied_consumer_group_does_not_miss_the_retries_of_one_that_is_not_copied() {
+    let source = source_with_retries(&["first", "second"]);
+    source.run("ledgermq group create audit --from first; ledgermq receive %RETRY%mail -g audit --wait 60s");
+    source.run("ledgermq receive %RETRY%mail -g mail --max 2 --wait 60s");
+    refusing_copy(&source, "audit", "audit has not finished 1 retries of topic jobs in %RETRY%mail");
+}
+
+#[test]
+fn a_first_topic_is_found_without_its_namespace() {
+    let (source, copy) = (Node::start(), Node::start());
+    source.run("ledgermq topic create shop%jobs; ledgermq group create shop%mail --from first");
+    for topic in ["%RETRY%shop%mail", "%DLQ%shop%mail"] {
+        send_as_rocketmq_4(&source, topic, topic, &[("RETRY_TOPIC", "jobs")]);
+    }
+    let port = source.port;
+    copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{port} --topics shop%jobs --groups '*'"));
+    let listed = || copy.run("ledgermq mirror promote dr --dry-run 2>&1 || true");
+    until("the dead letter", || listed().contains("1 dead letters of topic shop%jobs"));
+
+    source.run("ledgermq dlq resend shop%mail --all --yes");
+    copy.run("ledgermq mirror promote dr --yes");
+    assert_eq!(
+        [copy.bodies("shop%jobs"), copy.bodies("%RETRY%shop%mail")],
+        [["%DLQ%shop%mail"], ["%RETRY%shop%mail"]]
+    );
 }
 
 #[test]

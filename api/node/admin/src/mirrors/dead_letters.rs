@@ -12,7 +12,7 @@ use machine::handover::DeadLetterCount;
 use machine::limits::DEAD_LETTER_ORIGINS_MAX;
 use machine::names::{QueueKey, TopicId};
 
-use super::origins::{Counts, Origins, Queue};
+use super::origins::{Counts, Origins, Queue, topic_of};
 
 /// What the row of a dead letter says about its first topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,8 @@ impl<'c> Letters<'c> {
         }
         for (number, group) in (0..).zip(&self.topic.queues).filter(|_| needs_records) {
             let queue = (*group, QueueKey { topic: self.topic.id, number });
-            silent = silent.saturating_sub(read_queue(origins, queue, &rows, &mut counts).await);
+            silent =
+                silent.saturating_sub(read_queue(self.catalog, origins, queue, &rows, &mut counts).await);
         }
         counts.add("", silent);
         counts
@@ -77,6 +78,7 @@ impl<'c> Letters<'c> {
 
 /// Adds the dead letters whose rows do not name their topic. Returns how many of them had a [`Row::Silent`].
 async fn read_queue(
+    catalog: &Catalog,
     origins: &mut Origins<'_>,
     queue: Queue,
     rows: &BTreeMap<Option<TopicId>, Row<'_>>,
@@ -96,7 +98,7 @@ async fn read_queue(
         let read = origins.read(queue, &offsets, |at, record| {
             silent += u64::from(kinds[at] == Row::Silent);
             if let Some(record) = record.filter(|it| kinds[at] == Row::Silent || is_system_topic(&it.topic)) {
-                counts.add_record(&record);
+                counts.add(topic_of(catalog, &record), 1);
             }
         });
         if read.await < offsets.len() {

@@ -35,8 +35,7 @@ use crate::mirrors::{dead_letters, retries};
 struct Answers {
     /// The queues, each after its first unexpired offset.
     queues: Vec<(u64, QueueOwed)>,
-    /// The cursors with unfinished retries.
-    places: Vec<CursorPlace>,
+    retries: retries::Found,
     dead_letters: Vec<DeadLetterCount>,
 }
 
@@ -68,14 +67,18 @@ pub(crate) async fn read(
     let mut inventory =
         Inventory { broker, caller, catalog, request, topics: BTreeMap::new(), answer, unacked: 0 };
     inventory.choose_topics();
-    let asked: Vec<_> = catalog.groups.iter().map(|group| inventory.ask(*group, deadline)).collect();
+    let selected = catalog.consumers.values().filter(|it| inventory.is_selected(&it.name)).map(|it| it.id);
+    let progress = retries::Progress::new(catalog, selected.collect());
+    let asked: Vec<_> =
+        catalog.groups.iter().map(|group| inventory.ask(*group, &progress, deadline)).collect();
     let found = join_all(asked).await;
-    let Answers { mut queues, mut places, mut dead_letters } = Answers::default();
+    let Answers { mut queues, mut retries, mut dead_letters } = Answers::default();
     for (group, found) in catalog.groups.iter().zip(found) {
         match found {
             Ok(answers) => {
                 queues.extend(answers.queues);
-                places.extend(answers.places);
+                retries.queues.extend(answers.retries.queues);
+                retries.places.extend(answers.retries.places);
                 dead_letters.extend(answers.dead_letters);
             }
             // Any broker group can have retries and dead letters of a topic.
@@ -92,8 +95,8 @@ pub(crate) async fn read(
     inventory.add_behind_spread(deadline).await;
     inventory.add_skipped(Box::pin(broker::ended::skipped(broker, deadline)).await);
     // The records come last: they can use up the time, and then only their topics are unknown.
-    let mut origins = Origins::new(broker, caller, deadline);
-    Box::pin(inventory.add_retries(&queues, places, &mut origins)).await;
+    let mut origins = Origins::new(broker, caller, catalog, deadline);
+    Box::pin(inventory.add_retries(progress.by_topic(retries), &mut origins)).await;
     Box::pin(inventory.add_dead_letters(&queues, &dead_letters, &mut origins)).await;
     Ok(inventory.answer)
 }
@@ -136,12 +139,15 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    async fn ask(&self, group: RaftGroupId, deadline: Instant) -> Result<Answers, RequestError> {
+    async fn ask(
+        &self,
+        group: RaftGroupId,
+        progress: &retries::Progress<'_>,
+        deadline: Instant,
+    ) -> Result<Answers, RequestError> {
         let mirrors = self.broker.node.mirrors();
-        let of_retries = self.topics.values().filter(|topic| topic.name.starts_with(RETRIES));
-        let of_retries = of_retries.flat_map(|topic| topic.queues_of(group)).collect();
-        // The progress comes first. A retry that it shows as finished has then left its next retry or its dead letter already.
-        let places = retries::places(self.broker.node, group, of_retries, deadline).await?;
+        // The retries come before the dead letters, which they can become meanwhile.
+        let retries = progress.ask(self.broker.node, group, deadline).await?;
         let queues = self.topics.values().flat_map(|topic| topic.queues_of(group)).collect();
         let owed = mirrors.owed(group, queues, deadline).await?;
         let letters = self
@@ -154,7 +160,7 @@ impl<'a> Inventory<'a> {
         let unexpired = mirrors.unexpired(group, self.topics.values().copied().collect(), deadline).await?;
         let queues =
             owed.into_iter().map(|it| (unexpired.get(&it.queue).copied().unwrap_or(it.first), it)).collect();
-        Ok(Answers { queues, places, dead_letters: mirrors.dead_letters(group, letters, deadline).await? })
+        Ok(Answers { queues, retries, dead_letters: mirrors.dead_letters(group, letters, deadline).await? })
     }
 
     fn add_queues(&mut self, queues: &[(u64, QueueOwed)]) {
@@ -309,20 +315,19 @@ impl<'a> Inventory<'a> {
     }
 
     /// Hands over the unfinished retries of the selected consumer groups, and lists those that cannot be taken over.
-    async fn add_retries(
-        &mut self,
-        queues: &[(u64, QueueOwed)],
-        places: Vec<CursorPlace>,
-        origins: &mut Origins<'_>,
-    ) {
-        let catalog = self.catalog;
-        let names: BTreeMap<_, _> = catalog.consumers.values().map(|it| (it.id, it.name.as_str())).collect();
-        let owed = queues.iter().map(|(_, owed)| (self.topics[&owed.queue.topic], owed));
-        for retries in retries::by_topic(catalog, owed, places) {
-            for (owed, place) in retries.of_owner() {
-                self.hand_over(retries.topic, names[&retries.owner], owed, place);
+    async fn add_retries(&mut self, all: Vec<retries::Retries<'_>>, origins: &mut Origins<'_>) {
+        let names: BTreeMap<_, _> =
+            self.catalog.consumers.values().map(|it| (it.id, it.name.as_str())).collect();
+        for retries in all {
+            if let Some(owner) = retries.owner {
+                for (owed, place) in retries.places_of(owner) {
+                    self.hand_over(retries.topic, names[&owner], owed, place);
+                }
             }
-            for (origin, reader, cause) in retries.left_behind(origins).await {
+            let name = &retries.topic.name;
+            let is_visible = self.may(Action::Get, Target::group(&name[RETRIES.len()..]));
+            let name = if is_visible { name } else { "the retries of another consumer group" };
+            for (origin, reader, cause) in retries.left_behind(name, origins).await {
                 if self.is_requested(&origin) {
                     self.list(&origin, names[&reader], cause);
                 }

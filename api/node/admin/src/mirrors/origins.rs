@@ -9,6 +9,7 @@ use broker::connections::usage::LimitedResource;
 use broker::operations::letter_copies::first_topic;
 use broker::{Administrator, Caller};
 use bytes::Bytes;
+use machine::catalog::Catalog;
 use machine::features::FeatureLevel;
 use machine::limits::{DEAD_LETTERS_PAGE_MAX, PULL_BYTES_MAX};
 use machine::names::{QueueKey, RaftGroupId};
@@ -32,12 +33,12 @@ impl Counts {
         }
     }
 
-    pub fn add_record(&mut self, record: &MessageRecord) {
-        self.add(first_topic(record).unwrap_or_default(), 1);
-    }
-
     pub fn has(&self, topic: &str) -> bool {
         self.0.contains_key(topic)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }
 
@@ -50,24 +51,47 @@ impl IntoIterator for Counts {
     }
 }
 
+/// The name of the first topic of a record. It is empty if no topic has that name: a client can have written it in another form.
+pub(super) fn topic_of<'c>(catalog: &'c Catalog, record: &MessageRecord) -> &'c str {
+    let name = first_topic(record, |name| catalog.topics.contains_key(name));
+    name.and_then(|name| catalog.topics.get(&name)).map_or("", |topic| &topic.name)
+}
+
 /// The reads of one inventory. A failure or a limit only ends a read early, so the caller must count the rest as unknown.
 pub(super) struct Origins<'a> {
     broker: &'a Administrator<'a>,
     caller: &'a Caller,
+    catalog: &'a Catalog,
     deadline: Instant,
     records_left: usize,
     bytes_left: usize,
+    /// The first topics of the retries that were read, because several consumer groups can need one. `None`: the message is gone.
+    retries: BTreeMap<(QueueKey, u64), Option<&'a str>>,
+    delayed: BTreeMap<QueueKey, Counts>,
 }
 
 impl<'a> Origins<'a> {
-    pub fn new(broker: &'a Administrator<'a>, caller: &'a Caller, deadline: Instant) -> Origins<'a> {
-        let can_read = broker.node.catalog().feature_level >= FeatureLevel::OWN_JOBS;
-        let records_left = if can_read { INVENTORY_RECORDS_MAX } else { 0 };
-        Origins { broker, caller, deadline, records_left, bytes_left: INVENTORY_RECORD_BYTES_MAX }
+    pub fn new(
+        broker: &'a Administrator<'a>,
+        caller: &'a Caller,
+        catalog: &'a Catalog,
+        deadline: Instant,
+    ) -> Origins<'a> {
+        let can_read = catalog.feature_level >= FeatureLevel::OWN_JOBS;
+        Origins {
+            broker,
+            caller,
+            catalog,
+            deadline,
+            records_left: if can_read { INVENTORY_RECORDS_MAX } else { 0 },
+            bytes_left: INVENTORY_RECORD_BYTES_MAX,
+            retries: BTreeMap::new(),
+            delayed: BTreeMap::new(),
+        }
     }
 
     /// How many more records may be read.
-    pub fn room(&self) -> usize {
+    fn room(&self) -> usize {
         if self.bytes_left == 0 || Instant::now() >= self.deadline { 0 } else { self.records_left }
     }
 
@@ -102,16 +126,36 @@ impl<'a> Origins<'a> {
         done
     }
 
+    /// Adds the retries at these offsets.
+    pub async fn count(&mut self, queue: Queue, offsets: &[u64], counts: &mut Counts) {
+        let key = |offset: &u64| (queue.1, *offset);
+        let new: Vec<u64> =
+            offsets.iter().filter(|it| !self.retries.contains_key(&key(it))).copied().collect();
+        let (catalog, mut found) = (self.catalog, Vec::new());
+        self.read(queue, &new, |_, record| found.push(record.map(|it| topic_of(catalog, &it)))).await;
+        self.retries.extend(new.iter().map(key).zip(found));
+        let topics = offsets.iter().filter_map(|it| self.retries.get(&key(it)).copied().unwrap_or(Some("")));
+        topics.for_each(|topic| counts.add(topic, 1));
+    }
+
     /// Adds the `delayed` messages that wait for a queue.
-    pub async fn count_delayed(&mut self, queue: Queue, mut delayed: u64, counts: &mut Counts) {
-        let (broker, mut last) = (self.broker, (0, 0));
+    pub async fn count_delayed(&mut self, queue: Queue, delayed: u64, counts: &mut Counts) {
+        if !self.delayed.contains_key(&queue.1) {
+            let found = self.read_delayed(queue, delayed).await;
+            self.delayed.insert(queue.1, found);
+        }
+        self.delayed[&queue.1].0.iter().for_each(|(topic, count)| counts.add(topic, *count));
+    }
+
+    async fn read_delayed(&mut self, queue: Queue, mut delayed: u64) -> Counts {
+        let (broker, mut last, mut counts) = (self.broker, (0, 0), Counts::default());
         while delayed > 0 && self.room() > 0 {
             let Ok((page, records)) = broker.node.mirrors().delayed(queue, last, self.deadline).await else {
                 break;
             };
             self.spend(records.len(), records.iter());
             for record in records.iter().filter_map(|record| MessageRecord::decode(record).ok()) {
-                counts.add_record(&record);
+                counts.add(topic_of(self.catalog, &record), 1);
                 delayed = delayed.saturating_sub(1);
             }
             if page.is_last || page.last <= last {
@@ -120,6 +164,7 @@ impl<'a> Origins<'a> {
             last = page.last;
         }
         counts.add("", delayed);
+        counts
     }
 
     /// The dead letters of a queue from an offset on, without their records. Empty at the end.

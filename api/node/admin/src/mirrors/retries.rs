@@ -1,11 +1,10 @@
 //! The progress in topics of retries, for a promotion.
 //!
-//! The other cluster copies the retries that their own consumer group, the *owner*, has not finished. It cannot read those that
-//! retention has taken out of the queue, and it gets no progress of other consumer groups that read the topic.
+//! The other cluster copies the retries that their own consumer group, the *owner*, has not finished, if the mirror selects the owner.
+//! It cannot read those that retention has taken out of the queue, and it gets no progress of other consumer groups that read the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::names::RETRIES;
 use machine::catalog::{Catalog, Topic};
 use machine::handover::{Cause, QueueOwed};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
@@ -14,25 +13,82 @@ use machine::request::RequestError;
 use raft::node::Node;
 use tokio::time::Instant;
 
-use super::origins::{Counts, Origins};
+use super::origins::{Counts, Origins, Queue};
+use crate::limits::INVENTORY_RECORDS_MAX;
 
-/// The cursors in these queues of a broker group.
-pub(super) async fn places(
-    node: &Node,
-    group: RaftGroupId,
-    queues: Vec<QueueKey>,
-    deadline: Instant,
-) -> Result<Vec<CursorPlace>, RequestError> {
-    let mut places = Vec::new();
-    for QueueOwed { queue, end, readers, .. } in node.mirrors().owed(group, queues, deadline).await? {
-        let (behind, finished): (Vec<_>, Vec<_>) = readers.into_iter().partition(|(_, next)| *next < end);
-        places.extend(finished.into_iter().map(|(consumer, next)| place_at(consumer, queue, next)));
-        if !behind.is_empty() {
-            let behind: Vec<_> = behind.into_iter().map(|(consumer, _)| consumer).collect();
-            places.extend(node.mirrors().cursors(&[(group, queue)], &behind, deadline).await?);
-        }
+/// The ids of the consumer groups that a mirror selects.
+pub(super) type Selected = BTreeSet<ConsumerGroupId>;
+
+/// The topics of retries, each with its owner.
+pub(super) struct Progress<'c> {
+    catalog: &'c Catalog,
+    selected: Selected,
+    topics: BTreeMap<TopicId, (&'c Topic, ConsumerGroupId)>,
+}
+
+/// The queues of retries in a broker group, and the cursors there.
+#[derive(Default)]
+pub(super) struct Found {
+    pub queues: Vec<QueueOwed>,
+    pub places: Vec<CursorPlace>,
+}
+
+impl<'c> Progress<'c> {
+    pub fn new(catalog: &'c Catalog, selected: Selected) -> Progress<'c> {
+        let owned = catalog.consumers.values().filter_map(|it| Some((it.retries_in(catalog)?, it.id)));
+        let topics = owned.filter(|_| !selected.is_empty()).map(|it| (it.0.id, it)).collect();
+        Progress { catalog, selected, topics }
     }
-    Ok(places)
+
+    /// The readers of a queue that matter: all of them if its owner is selected, and else the selected ones.
+    fn readers<'o>(&'o self, owed: &'o QueueOwed) -> impl Iterator<Item = (ConsumerGroupId, u64)> + 'o {
+        let has_owner = self.selected.contains(&self.topics[&owed.queue.topic].1);
+        owed.readers.iter().copied().filter(move |(id, _)| has_owner || self.selected.contains(id))
+    }
+
+    /// Asks a broker group. The cursors come first: a retry that they show as finished has then left its next retry already.
+    pub async fn ask(
+        &self,
+        node: &Node,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> Result<Found, RequestError> {
+        let keys: Vec<_> = self.topics.values().flat_map(|(topic, _)| topic.queues_of(group)).collect();
+        let mut places = Vec::new();
+        for owed in node.mirrors().owed(group, keys.clone(), deadline).await? {
+            let (behind, finished): (Vec<_>, Vec<_>) =
+                self.readers(&owed).partition(|(_, next)| *next < owed.end);
+            places.extend(finished.into_iter().map(|(consumer, next)| place_at(consumer, owed.queue, next)));
+            if !behind.is_empty() {
+                let behind: Vec<_> = behind.into_iter().map(|(consumer, _)| consumer).collect();
+                places.extend(node.mirrors().cursors(&[(group, owed.queue)], &behind, deadline).await?);
+            }
+        }
+        Ok(Found { queues: node.mirrors().owed(group, keys, deadline).await?, places })
+    }
+
+    /// Sorts the answers of all broker groups. A reader without a cursor in a queue needs all of that queue.
+    pub fn by_topic(&self, Found { queues, places }: Found) -> Vec<Retries<'c>> {
+        let mut sorted = BTreeMap::<TopicId, Vec<QueueOwed>>::new();
+        for owed in queues {
+            sorted.entry(owed.queue.topic).or_default().push(owed);
+        }
+        let existing: BTreeSet<_> = self.catalog.consumers.values().map(|it| it.id).collect();
+        let mut places: BTreeMap<_, _> = places.into_iter().map(|it| ((it.consumer, it.queue), it)).collect();
+        let mut all = Vec::new();
+        for (id, queues) in sorted {
+            let (topic, owner) = self.topics[&id];
+            let owner = self.selected.contains(&owner).then_some(owner);
+            let ids = queues.iter().flat_map(|owed| self.readers(owed)).map(|(id, _)| id).chain(owner);
+            let mut readers = BTreeMap::new();
+            for id in ids.filter(|id| existing.contains(id)).collect::<BTreeSet<_>>() {
+                let place = |queue| places.remove(&(id, queue)).unwrap_or_else(|| place_at(id, queue, 0));
+                readers.insert(id, queues.iter().map(|owed| owed.queue).map(place).collect());
+            }
+            all.push(Retries { topic, owner, queues, readers });
+        }
+        all
+    }
 }
 
 fn place_at(consumer: ConsumerGroupId, queue: QueueKey, next: u64) -> CursorPlace {
@@ -40,76 +96,47 @@ fn place_at(consumer: ConsumerGroupId, queue: QueueKey, next: u64) -> CursorPlac
 }
 
 /// A topic of retries.
-pub(super) struct Retries<'a> {
-    pub topic: &'a Topic,
-    pub owner: ConsumerGroupId,
-    queues: Vec<&'a QueueOwed>,
+pub(super) struct Retries<'c> {
+    pub topic: &'c Topic,
+    /// `None`: the mirror does not select it.
+    pub owner: Option<ConsumerGroupId>,
+    queues: Vec<QueueOwed>,
     /// The owner and the other readers, each with its place in each of `queues`.
     readers: BTreeMap<ConsumerGroupId, Vec<CursorPlace>>,
 }
 
-/// The topics of retries among these queues. A reader without a cursor in a queue needs all of that queue.
-pub(super) fn by_topic<'a>(
-    catalog: &Catalog,
-    queues: impl Iterator<Item = (&'a Topic, &'a QueueOwed)>,
-    places: Vec<CursorPlace>,
-) -> Vec<Retries<'a>> {
-    let mut all = BTreeMap::<TopicId, Retries<'a>>::new();
-    for (topic, owed) in queues {
-        if let Some(owner) = topic.name.strip_prefix(RETRIES).and_then(|name| catalog.consumers.get(name)) {
-            let new = || Retries { topic, owner: owner.id, queues: Vec::new(), readers: BTreeMap::new() };
-            all.entry(topic.id).or_insert_with(new).queues.push(owed);
-        }
-    }
-    let existing: BTreeSet<_> = catalog.consumers.values().map(|it| it.id).collect();
-    let mut places: BTreeMap<_, _> = places.into_iter().map(|it| ((it.consumer, it.queue), it)).collect();
-    for Retries { owner, queues, readers, .. } in all.values_mut() {
-        let ids = queues.iter().flat_map(|owed| &owed.readers).map(|(id, _)| *id);
-        for id in ids.chain([*owner]).filter(|id| existing.contains(id)).collect::<BTreeSet<_>>() {
-            let place = |queue| places.remove(&(id, queue)).unwrap_or_else(|| place_at(id, queue, 0));
-            readers.insert(id, queues.iter().map(|owed| owed.queue).map(place).collect());
-        }
-    }
-    all.into_values().collect()
-}
-
 impl Retries<'_> {
-    /// Each queue with the place of the owner.
-    pub fn of_owner(&self) -> impl Iterator<Item = (&QueueOwed, &CursorPlace)> {
-        self.of_reader(self.owner)
+    /// Each queue with the place of a reader.
+    pub fn places_of(&self, reader: ConsumerGroupId) -> impl Iterator<Item = (&QueueOwed, &CursorPlace)> {
+        self.queues.iter().zip(&self.readers[&reader])
     }
 
-    fn of_reader(&self, reader: ConsumerGroupId) -> impl Iterator<Item = (&QueueOwed, &CursorPlace)> {
-        self.queues.iter().copied().zip(&self.readers[&reader])
-    }
-
-    /// The items for the inventory, each with the first topic of its retries and with their reader.
-    pub async fn left_behind(&self, origins: &mut Origins<'_>) -> Vec<(String, ConsumerGroupId, Cause)> {
-        let (name, mut items) = (&self.topic.name, Vec::new());
-        for (topic, count) in self.removed(self.owner, origins).await {
-            items.push((topic, self.owner, Cause::RemovedRetries(name.clone(), count)));
-        }
-        let mut others = Vec::new();
-        for reader in self.readers.keys().copied().filter(|reader| *reader != self.owner) {
+    /// The items for the inventory, each with the first topic of its retries and with their reader. `name`: stands for the topic.
+    pub async fn left_behind(
+        &self,
+        name: &str,
+        origins: &mut Origins<'_>,
+    ) -> Vec<(String, ConsumerGroupId, Cause)> {
+        let mut items = Vec::new();
+        for reader in self.readers.keys().copied() {
             let mut needed = self.removed(reader, origins).await;
+            if Some(reader) == self.owner {
+                let cause = |count| Cause::RemovedRetries(name.to_owned(), count);
+                items.extend(needed.into_iter().map(|(topic, count)| (topic, reader, cause(count))));
+                continue;
+            }
             self.add_unfinished(reader, origins, &mut needed).await;
-            others.push((reader, needed));
-        }
-        let mut copied = Counts::default();
-        if !others.is_empty() {
-            self.add_unfinished(self.owner, origins, &mut copied).await;
-        }
-        let copied: Vec<String> = copied.into_iter().map(|(topic, _)| topic).collect();
-        for (reader, needed) in others {
-            let finished = copied.iter().filter(|topic| !needed.has(topic));
-            items.extend(
-                finished.map(|it| (it.clone(), reader, Cause::FinishedRetriesOfOthers(name.clone()))),
-            );
-            items.extend(
-                needed
-                    .into_iter()
-                    .map(|(it, count)| (it, reader, Cause::RetriesOfOthers(name.clone(), count))),
-            );
+            let mut copied = Counts::default();
+            if let Some(owner) = self.owner.filter(|_| !needed.has("")) {
+                self.add_unfinished(owner, origins, &mut copied).await;
+            }
+            for (topic, _) in copied {
+                if needed.is_empty() || !(topic.is_empty() || needed.has(&topic)) {
+                    items.push((topic, reader, Cause::FinishedRetriesOfOthers(name.to_owned())));
+                }
+            }
+            let cause = |count| Cause::RetriesOfOthers(name.to_owned(), count);
+            items.extend(needed.into_iter().map(|(topic, count)| (topic, reader, cause(count))));
         }
         items
     }
@@ -117,34 +144,28 @@ impl Retries<'_> {
     /// The retries that a reader still gets, although they have left their queue.
     async fn removed(&self, reader: ConsumerGroupId, origins: &mut Origins<'_>) -> Counts {
         let mut counts = Counts::default();
-        for (owed, place) in self.of_reader(reader) {
+        for (owed, place) in self.places_of(reader) {
             let open = place.unacked.iter().chain(&place.retried).copied();
             let offsets: BTreeSet<u64> = open.filter(|offset| *offset < owed.first).collect();
-            self.add(owed, &Vec::from_iter(offsets), origins, &mut counts).await;
+            origins.count(self.queue_of(owed), &Vec::from_iter(offsets), &mut counts).await;
         }
         counts
     }
 
     /// Adds the retries that a reader has not finished, in their queues or still delayed.
     async fn add_unfinished(&self, reader: ConsumerGroupId, origins: &mut Origins<'_>, counts: &mut Counts) {
-        for (owed, place) in self.of_reader(reader) {
-            let unread = place.next.clamp(owed.first, owed.end)..owed.end;
-            let beyond_room = unread.end.min(unread.start.saturating_add(origins.room() as u64));
+        for (owed, place) in self.places_of(reader) {
+            let unread = place.next.clamp(owed.first, owed.end);
+            let readable_end = owed.end.min(unread.saturating_add(INVENTORY_RECORDS_MAX as u64));
             let unacked = place.unacked.iter().copied().filter(|offset| *offset >= owed.first);
-            let offsets: Vec<u64> = unacked.chain(unread.start..beyond_room).collect();
-            self.add(owed, &offsets, origins, counts).await;
-            counts.add("", unread.end - beyond_room);
-            origins.count_delayed((self.group_of(owed), owed.queue), owed.delayed, counts).await;
+            let offsets: Vec<u64> = unacked.chain(unread..readable_end).collect();
+            origins.count(self.queue_of(owed), &offsets, counts).await;
+            counts.add("", owed.end - readable_end);
+            origins.count_delayed(self.queue_of(owed), owed.delayed, counts).await;
         }
     }
 
-    async fn add(&self, owed: &QueueOwed, offsets: &[u64], origins: &mut Origins<'_>, counts: &mut Counts) {
-        let count = |_, record: Option<_>| record.iter().for_each(|record| counts.add_record(record));
-        let read = origins.read((self.group_of(owed), owed.queue), offsets, count).await;
-        counts.add("", (offsets.len() - read) as u64);
-    }
-
-    fn group_of(&self, owed: &QueueOwed) -> RaftGroupId {
-        self.topic.queues[owed.queue.number as usize]
+    fn queue_of(&self, owed: &QueueOwed) -> Queue {
+        (self.topic.queues[owed.queue.number as usize], owed.queue)
     }
 }

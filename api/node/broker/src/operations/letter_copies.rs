@@ -7,6 +7,7 @@ use machine::features::FeatureLevel;
 use machine::hash::hash128;
 use machine::names::{QueueKey, RaftGroupId};
 use machine::request::{DeadLettersWanted, RequestError, ResendResult};
+use machine::rules::names::owner;
 use store::record::MessageRecord;
 use tokio::time::{Instant, sleep};
 use wire::properties::SHARDING_KEY;
@@ -47,11 +48,20 @@ pub fn original(mut copy: MessageRecord) -> (MessageRecord, u16) {
     (MessageRecord { due_ms: None, half: false, ..copy }, attempts)
 }
 
-/// The topic that a retry or a dead letter was first sent to; `None` if its record does not say.
-pub fn first_topic(record: &MessageRecord) -> Option<&str> {
+/// The [`RETRY_TOPIC`] for a retry of this record. Only a record that was written for a consumer group passes its own on: an
+/// application can forward a retry with its properties to another topic.
+pub fn retry_topic(record: &MessageRecord) -> &str {
     let named = record.properties.iter().find(|(name, _)| name == RETRY_TOPIC);
-    let topic = named.map_or(&record.topic, |(_, topic)| topic);
-    Some(topic.as_str()).filter(|topic| !topic.is_empty() && !check::name::is_system_topic(topic))
+    named.filter(|_| owner(&record.topic).is_some()).map_or(&record.topic, |(_, topic)| topic)
+}
+
+/// The topic that a retry or a dead letter was first sent to; `None` if its record does not say. A Java client leaves its namespace
+/// out of the name, so a topic in the namespace of the consumer group comes first if it `exists`.
+pub fn first_topic(record: &MessageRecord, exists: impl Fn(&str) -> bool) -> Option<String> {
+    let topic = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
+    let namespace = owner(&record.topic).and_then(|group| group.split_once('%'));
+    let in_namespace = namespace.map(|(namespace, _)| format!("{namespace}%{topic}"));
+    Some(in_namespace.filter(|name| exists(name)).unwrap_or_else(|| topic.to_owned()))
 }
 
 /// The queue in which the original of a copy was.
@@ -148,9 +158,12 @@ impl Administrator<'_> {
         let letter = letter.filter(|letter| letter.offset.0 == offset && letter.is_copy());
         let stored = letter.and_then(|letter| MessageRecord::decode(&letter.record).ok());
         let first_queue = stored.as_ref().and_then(original_queue);
-        let Some((record, attempts)) = stored.map(original) else {
+        let catalog = self.node.catalog();
+        let first = stored.as_ref().and_then(|it| first_topic(it, |name| catalog.topics.contains_key(name)));
+        let Some((mut record, attempts)) = stored.map(original) else {
             return Ok(CopyResult::Ended(ResendResult::Unknown));
         };
+        record.topic = first.unwrap_or(record.topic);
         if record.topic.starts_with(DEAD_LETTERS) {
             // It names no original topic. A refusal would stop an older command before the other dead letters.
             return Ok(CopyResult::Ended(ResendResult::TopicGone));
@@ -159,7 +172,6 @@ impl Administrator<'_> {
             Ok(producer) => producer,
             Err(fault) => return Ok(CopyResult::Refused(fault)),
         };
-        let catalog = self.node.catalog();
         let level = catalog.feature_level;
         if level < FeatureLevel::RESENT_COPIES {
             let why = errors::needs_level(FeatureLevel::RESENT_COPIES, level);
@@ -193,6 +205,29 @@ impl Administrator<'_> {
                 Ok(CopyResult::Refused(self.refused_copy(caller, &topic.name, error).await))
             }
             Err(error) => Err(self.refused_copy(caller, &topic.name, error).await),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_record_of_a_consumer_group_names_another_first_topic() {
+        for (topic, named, expected) in [
+            ("jobs", None, Some("jobs")),
+            ("jobs", Some("forwarded"), Some("jobs")),
+            ("%RETRY%g", Some("jobs"), Some("jobs")),
+            ("%RETRY%g", None, None),
+            ("%RETRY%g", Some("%DLQ%g"), None),
+            ("%DLQ%shop%g", Some("jobs"), Some("shop%jobs")),
+            ("%DLQ%shop%g", Some("shop%jobs"), Some("shop%jobs")),
+            ("%DLQ%other%g", Some("jobs"), Some("jobs")),
+        ] {
+            let properties = named.map(|it| (RETRY_TOPIC.to_owned(), it.to_owned())).into_iter().collect();
+            let record = MessageRecord { topic: topic.to_owned(), properties, ..MessageRecord::default() };
+            assert_eq!(first_topic(&record, |name| name == "shop%jobs").as_deref(), expected, "{topic}");
         }
     }
 }

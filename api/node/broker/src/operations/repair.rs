@@ -12,7 +12,7 @@ use machine::request::{DeadLettersWanted, Handling, ResendResult};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 
-use super::letter_copies::{PLACE, RECONSUME_TIMES, RETRY_TOPIC};
+use super::letter_copies::{PLACE, RECONSUME_TIMES, RETRY_TOPIC, retry_topic};
 use super::letter_marks::{Mark, MarkKind};
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish};
@@ -110,9 +110,8 @@ impl Administrator<'_> {
 /// A retry without attempts. It does not name its original either: the copy can fail before its dead letter is marked, and that
 /// failure would count as a repeat.
 fn fresh_retry(mut record: MessageRecord) -> MessageRecord {
-    record.properties.retain(|(name, _)| name != RECONSUME_TIMES && name != PLACE);
-    if !record.properties.iter().any(|(name, _)| name == RETRY_TOPIC) {
-        record.properties.push((RETRY_TOPIC.to_owned(), record.topic.clone()));
-    }
+    let first = retry_topic(&record).to_owned();
+    record.properties.retain(|(name, _)| ![RECONSUME_TIMES, PLACE, RETRY_TOPIC].contains(&name.as_str()));
+    record.properties.push((RETRY_TOPIC.to_owned(), first));
     MessageRecord { due_ms: None, half: false, lite_topic: None, ..record }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker::names::{DEAD_LETTERS, RETRIES};
+use broker::operations::letter_copies::retry_topic;
 use broker::{Caller, resolve};
 use raft::clock;
 use store::record::MessageRecord;
@@ -74,7 +75,7 @@ fn copy(
     (id, first): (String, u64),
     due_ms: Option<u64>,
 ) -> MessageRecord {
-    let first_topic = property(&record, names::RETRY_TOPIC).unwrap_or(&record.topic).to_owned();
+    let first_topic = retry_topic(&record).to_owned();
     let times = reconsume_times(&record).saturating_add(1);
     let first_id = property(&record, names::ORIGIN_MESSAGE_ID).map_or(id, str::to_owned);
     let mut properties = record.properties;
@@ -99,7 +100,7 @@ mod tests {
         let first = MessageRecord {
             topic: "orders".to_owned(),
             message_id: "ID".to_owned(),
-            properties: vec![("colour".to_owned(), "red".to_owned())],
+            properties: vec![("RETRY_TOPIC".into(), "forwarded".into()), ("colour".into(), "red".into())],
             half: true,
             ..MessageRecord::default()
         };

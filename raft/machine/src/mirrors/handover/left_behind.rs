@@ -170,12 +170,14 @@ impl LeftBehind {
                      source, let its consumers finish them, or delete its subscription to {retries}"
                 ),
             ),
-            Cause::FinishedRetriesOfOthers(retries) => {
-                return LeftBehind {
-                    topic: topic.to_owned(),
-                    ..LeftBehind::new(&retries, group, Cause::FinishedGroup)
-                };
-            }
+            Cause::FinishedRetriesOfOthers(retries) => (
+                FINISHED_GROUP,
+                None,
+                format!(
+                    "{reader} has finished the retries of {of} in {retries}, and its progress there is not copied: it can get the \
+                     copied retries again"
+                ),
+            ),
             Cause::RemovedRetries(retries, count) => (
                 "deleted",
                 Some(count),
