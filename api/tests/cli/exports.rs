@@ -142,6 +142,17 @@ fn a_dead_letter_from_a_file_is_no_repeat_of_its_original() {
 
     node.run("sed 's/\"job\"/\"corrected\"/' letters > corrected; ledgermq send jobs --from-file corrected");
     assert_eq!(sorted_bodies(&node, "jobs"), ["corrected", "job", "job"]);
+
+    // Further dead letters of this message: one more in its topic, and one that has failed as a retry.
+    let letter: Value = serde_json::from_str(&node.run("cat letters")).unwrap();
+    let further = [(1, "jobs"), (2, "%RETRY%once")].map(|(offset, topic)| {
+        let mut line = letter.clone();
+        (line["dead_letter_offset"], line["topic"]) = (json!(offset), json!(topic));
+        line
+    });
+    node.write("further", further);
+    node.run("ledgermq send jobs --from-file further");
+    assert_eq!(node.stored("jobs"), 5);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use client::access::resource;
 use client::producer::Content;
+use machine::rules::names::owner;
 use proto::v2;
 use serde_json::{Map, Value, json};
 use store::record::{BodyEncoding, MessageRecord};
@@ -13,6 +14,13 @@ use wire::properties::{BROKER_PROPERTIES, is_reserved};
 
 use super::body;
 use super::received::{sent_properties, unix_ms};
+
+/// Whether a dead letter whose line names the topic `origin` can be a message of `topic`. It can have failed in a topic of its consumer
+/// group, and a Java client leaves its namespace out of the name.
+fn may_be_from(origin: &str, topic: &str) -> bool {
+    let [origin_name, name] = [origin, topic].map(|it| it.rsplit('%').next());
+    owner(origin).is_some() || origin_name == name
+}
 
 /// The delivery time of a delayed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +77,7 @@ pub struct Record {
     pub is_marked_empty: bool,
     /// Whether its line has [`terminal::other_type::OTHER_TYPE`].
     pub has_other_type: bool,
-    /// The topic and the id of the dead letter that its line describes. In that topic its dedup property counts only with this id.
+    /// The topic of the dead letter that its line describes, and an id of that line. In that topic its dedup property counts only with this id.
     pub dead_letter: Option<(String, String)>,
     /// The timer key of a message that was due. The broker stores it as a property, and replaces no timer.
     pub spent_timer_key: Option<String>,
@@ -269,7 +277,7 @@ impl Record {
                     self.flags.to_string()
                 },
                 // Tells the broker that it is no repeat of its original.
-                dead_letter_queue: (self.dead_letter.filter(|(origin, _)| origin == topic))
+                dead_letter_queue: (self.dead_letter.filter(|(origin, _)| may_be_from(origin, topic)))
                     .map(|(topic, message_id)| v2::DeadLetterQueue { topic, message_id }),
                 ..Default::default()
             }),

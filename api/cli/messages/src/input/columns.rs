@@ -120,7 +120,13 @@ impl ColumnArgs {
             draft.record.ordered_queue = text("queue")?.and_then(|queue| parse(&queue));
         }
         if has(cells, "dead_lettered_unix_ms") {
-            draft.record.dead_letter = text("topic")?.zip(text("message_id")?);
+            // Dead letters can share a message id, and the broker does not compare their delays.
+            let mut id = text("message_id")?;
+            for name in ["dead_letter_queue", "dead_letter_offset", "delay"] {
+                let part = text(name)?.unwrap_or_default();
+                id = id.map(|id| format!("{id}/{part}"));
+            }
+            draft.record.dead_letter = text("topic")?.zip(id);
         }
         // `log salvage` marks a body in this way that it has left compressed.
         draft.record.is_compressed |=
