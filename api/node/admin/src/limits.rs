@@ -68,6 +68,9 @@ pub const SOURCE_TIER_WAIT_MAX: Duration = Duration::from_secs(6);
 pub const SOURCE_ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The lags that an inventory asks for at the same time.
 pub const INVENTORY_LAGS_AT_ONCE: usize = 32;
+/// The cursors in topics of retries that an inventory asks for with one query. Their unacked messages fit into its answer.
+pub const INVENTORY_CURSORS_AT_ONCE: usize =
+    raft::limits::MIRROR_UNACKED_AT_ONCE / machine::limits::UNACKED_MAX;
 /// The retries and dead letters whose records an inventory reads to find their topics. The topics of further ones are unknown.
 pub const INVENTORY_RECORDS_MAX: usize = 10_000;
 /// The same in bytes.

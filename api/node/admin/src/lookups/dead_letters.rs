@@ -273,8 +273,8 @@ async fn of_compacted_topics(
         if letter.resent.is_none()
             && (letter.is_copy() || retries.contains(&letter.from.topic))
             && let Ok(record) = MessageRecord::decode(&letter.record)
-            && let Some(name) = first_topic(&record, |name| catalog.topics.contains_key(name))
-            && catalog.topics.get(&name).is_some_and(|topic| topic.settings.is_compacted())
+            && let Some(first) = first_topic(&record, |name| Some(catalog.topics.get(name)?.id))
+            && catalog.topics.get(&first.name).is_some_and(|topic| topic.settings.is_compacted())
         {
             found.insert(letter.offset.0);
         }

@@ -9,7 +9,7 @@ use broker::check::name::is_system_topic;
 use broker::names::DEAD_LETTERS;
 use machine::catalog::{Catalog, Topic};
 use machine::handover::DeadLetterCount;
-use machine::limits::DEAD_LETTER_ORIGINS_MAX;
+use machine::limits::{DEAD_LETTER_ORIGINS_MAX, DEAD_LETTERS_PAGE_MAX};
 use machine::names::{QueueKey, TopicId};
 
 use super::origins::{Counts, Origins, Queue, topic_of};
@@ -101,7 +101,7 @@ async fn read_queue(
                 counts.add(topic_of(catalog, &record), 1);
             }
         });
-        if read.await < offsets.len() {
+        if read.await < offsets.len() || page.len() < DEAD_LETTERS_PAGE_MAX {
             break;
         }
     }

@@ -14,7 +14,7 @@ use raft::node::Node;
 use tokio::time::Instant;
 
 use super::origins::{Counts, Origins, Queue};
-use crate::limits::INVENTORY_RECORDS_MAX;
+use crate::limits::{INVENTORY_CURSORS_AT_ONCE, INVENTORY_RECORDS_MAX};
 
 /// The ids of the consumer groups that a mirror selects.
 pub(super) type Selected = BTreeSet<ConsumerGroupId>;
@@ -54,15 +54,20 @@ impl<'c> Progress<'c> {
         deadline: Instant,
     ) -> Result<Found, RequestError> {
         let keys: Vec<_> = self.topics.values().flat_map(|(topic, _)| topic.queues_of(group)).collect();
-        let mut places = Vec::new();
+        let (mut places, mut behind) = (Vec::new(), Vec::new());
         for owed in node.mirrors().owed(group, keys.clone(), deadline).await? {
-            let (behind, finished): (Vec<_>, Vec<_>) =
-                self.readers(&owed).partition(|(_, next)| *next < owed.end);
-            places.extend(finished.into_iter().map(|(consumer, next)| place_at(consumer, owed.queue, next)));
-            if !behind.is_empty() {
-                let behind: Vec<_> = behind.into_iter().map(|(consumer, _)| consumer).collect();
-                places.extend(node.mirrors().cursors(&[(group, owed.queue)], &behind, deadline).await?);
+            for (consumer, next) in self.readers(&owed) {
+                match next < owed.end {
+                    true => behind.push(((group, owed.queue), consumer)),
+                    false => places.push(place_at(consumer, owed.queue, next)),
+                }
             }
+        }
+        for some in behind.chunks(INVENTORY_CURSORS_AT_ONCE) {
+            let (queues, consumers): (BTreeSet<_>, BTreeSet<_>) = some.iter().copied().unzip();
+            places.extend(
+                node.mirrors().cursors(&Vec::from_iter(queues), &Vec::from_iter(consumers), deadline).await?,
+            );
         }
         Ok(Found { queues: node.mirrors().owed(group, keys, deadline).await?, places })
     }

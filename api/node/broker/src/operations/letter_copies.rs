@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use machine::access::{Action, Target};
 use machine::catalog::{Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::hash::hash128;
-use machine::names::{QueueKey, RaftGroupId};
+use machine::names::{QueueKey, RaftGroupId, TopicId};
 use machine::request::{DeadLettersWanted, RequestError, ResendResult};
 use machine::rules::names::owner;
 use store::record::MessageRecord;
@@ -55,19 +56,34 @@ pub fn retry_topic(record: &MessageRecord) -> &str {
     named.filter(|_| owner(&record.topic).is_some()).map_or(&record.topic, |(_, topic)| topic)
 }
 
-/// The topic that a retry or a dead letter was first sent to; `None` if its record does not say. A Java client leaves its namespace
-/// out of the name, so a topic in the namespace of the consumer group comes first if it `exists`.
-pub fn first_topic(record: &MessageRecord, exists: impl Fn(&str) -> bool) -> Option<String> {
-    let topic = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
+/// The topic that a retry or a dead letter was first sent to.
+#[derive(Debug, PartialEq, Eq)]
+pub struct FirstTopic {
+    /// Its name.
+    pub name: String,
+    /// Whether the record can also mean the topic of that name in the namespace of its consumer group.
+    pub is_ambiguous: bool,
+}
+
+/// `None` if the record does not say. A Java client that writes a copy itself leaves its namespace out of the name. So the topic in
+/// that namespace is meant if the original was there, or if the record names no original and only that topic exists.
+pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<FirstTopic> {
+    let written = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
     let namespace = owner(&record.topic).and_then(|group| group.split_once('%'));
-    let in_namespace = namespace.map(|(namespace, _)| format!("{namespace}%{topic}"));
-    Some(in_namespace.filter(|name| exists(name)).unwrap_or_else(|| topic.to_owned()))
+    let twin = namespace.map(|(namespace, _)| format!("{namespace}%{written}"));
+    let twin = twin.and_then(|name| Some((id_of(&name)?, name)));
+    let (name, is_ambiguous) = match (twin, original_queue(record)) {
+        (Some((id, name)), Some(queue)) if queue.topic == id => (name, false),
+        (Some((_, name)), None) if id_of(written).is_none() => (name, false),
+        (twin, queue) => (written.to_owned(), twin.is_some() && queue.is_none()),
+    };
+    Some(FirstTopic { name, is_ambiguous })
 }
 
 /// The queue in which the original of a copy was.
-fn original_queue(copy: &MessageRecord) -> Option<u32> {
+fn original_queue(copy: &MessageRecord) -> Option<QueueKey> {
     let (_, place) = copy.properties.iter().find(|(name, _)| name == PLACE)?;
-    queued(place.parse().ok()?).map(|(queue, _)| queue.number)
+    queued(place.parse().ok()?).map(|(queue, _)| queue)
 }
 
 /// Admits a copy as a send. A refusal leaves its dead letter open, so the call can be repeated.
@@ -157,13 +173,20 @@ impl Administrator<'_> {
         let letter = self.node.search().dead_letters(&wanted, deadline).await?.pop();
         let letter = letter.filter(|letter| letter.offset.0 == offset && letter.is_copy());
         let stored = letter.and_then(|letter| MessageRecord::decode(&letter.record).ok());
-        let first_queue = stored.as_ref().and_then(original_queue);
+        let first_queue = stored.as_ref().and_then(original_queue).map(|queue| queue.number);
         let catalog = self.node.catalog();
-        let first = stored.as_ref().and_then(|it| first_topic(it, |name| catalog.topics.contains_key(name)));
+        let first = stored.as_ref().and_then(|it| first_topic(it, |name| Some(catalog.topics.get(name)?.id)));
         let Some((mut record, attempts)) = stored.map(original) else {
             return Ok(CopyResult::Ended(ResendResult::Unknown));
         };
-        record.topic = first.unwrap_or(record.topic);
+        // A refusal must not show that a topic exists. So it has the name in the record, unless that names another topic.
+        let may_use = |name: &str| {
+            self.access.may(caller, Action::Publish, Target::topic(name))
+                || catalog.topics.contains_key(&record.topic)
+        };
+        if let Some(first) = first.filter(|it| may_use(&it.name)) {
+            record.topic = first.name;
+        }
         if record.topic.starts_with(DEAD_LETTERS) {
             // It names no original topic. A refusal would stop an older command before the other dead letters.
             return Ok(CopyResult::Ended(ResendResult::TopicGone));
@@ -212,22 +235,40 @@ impl Administrator<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::number::of_queued;
+
+    /// The first topic in a cluster with the topics `shop%jobs` (1), `shop%mail` (2) and `mail` (3).
+    fn first(topic: &str, named: Option<&str>, original_in: Option<u32>) -> Option<(String, bool)> {
+        let place =
+            original_in.map(|id| of_queued(QueueKey { topic: TopicId(id), number: 0 }, 5).to_string());
+        let properties = [(RETRY_TOPIC, named.map(str::to_owned)), (PLACE, place)];
+        let properties =
+            properties.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
+        let record = MessageRecord { topic: topic.to_owned(), properties, ..MessageRecord::default() };
+        let id_of = |name: &str| {
+            (1..).zip(["shop%jobs", "shop%mail", "mail"]).find(|it| it.1 == name).map(|it| TopicId(it.0))
+        };
+        first_topic(&record, id_of).map(|it| (it.name, it.is_ambiguous))
+    }
 
     #[test]
     fn only_the_record_of_a_consumer_group_names_another_first_topic() {
-        for (topic, named, expected) in [
-            ("jobs", None, Some("jobs")),
-            ("jobs", Some("forwarded"), Some("jobs")),
-            ("%RETRY%g", Some("jobs"), Some("jobs")),
-            ("%RETRY%g", None, None),
-            ("%RETRY%g", Some("%DLQ%g"), None),
-            ("%DLQ%shop%g", Some("jobs"), Some("shop%jobs")),
-            ("%DLQ%shop%g", Some("shop%jobs"), Some("shop%jobs")),
-            ("%DLQ%other%g", Some("jobs"), Some("jobs")),
+        assert_eq!(first("jobs", Some("forwarded"), None), Some(("jobs".into(), false)));
+        assert_eq!(first("%RETRY%g", Some("jobs"), None), Some(("jobs".into(), false)));
+        assert_eq!(first("%RETRY%g", None, None), None);
+        assert_eq!(first("%RETRY%g", Some("%DLQ%g"), None), None);
+    }
+
+    #[test]
+    fn the_original_decides_between_a_topic_and_its_twin_in_the_namespace() {
+        for (named, original_in, expected, is_ambiguous) in [
+            ("jobs", None, "shop%jobs", false),
+            ("shop%jobs", None, "shop%jobs", false),
+            ("mail", Some(2), "shop%mail", false),
+            ("mail", Some(3), "mail", false),
+            ("mail", None, "mail", true),
         ] {
-            let properties = named.map(|it| (RETRY_TOPIC.to_owned(), it.to_owned())).into_iter().collect();
-            let record = MessageRecord { topic: topic.to_owned(), properties, ..MessageRecord::default() };
-            assert_eq!(first_topic(&record, |name| name == "shop%jobs").as_deref(), expected, "{topic}");
+            assert_eq!(first("%DLQ%shop%g", Some(named), original_in), Some((expected.into(), is_ambiguous)));
         }
     }
 }

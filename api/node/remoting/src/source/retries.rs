@@ -17,7 +17,7 @@ use crate::message::stored::property;
 /// The record is damaged.
 pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) -> Result<String, RecordError> {
     let mut message = MessageRecord::decode(record)?;
-    let (topic, first) = first_message(&message, |name| mirror.copies.contains_key(name));
+    let (topic, first) = first_message(&message, |name| Some(TopicId(mirror.copies.get(name)?.original)));
     message.properties.retain(|(name, _)| name != names::PLACE);
     if let Some((queue, offset)) = first
         && let Some(copy) = mirror.copies.get(&topic).filter(|copy| copy.original == queue.topic.0)
@@ -35,13 +35,16 @@ pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) ->
 /// # Errors
 /// The record is damaged.
 pub fn origin(record: &Bytes) -> Result<(String, Option<TopicId>), RecordError> {
-    let (topic, first) = first_message(&MessageRecord::decode(record)?, |_| false);
+    let (topic, first) = first_message(&MessageRecord::decode(record)?, |_| None);
     Ok((topic, first.map(|(queue, _)| queue.topic)))
 }
 
 /// The name of the topic of a retry's first message, and its place if the retry has one.
-fn first_message(retry: &MessageRecord, exists: impl Fn(&str) -> bool) -> (String, Option<(QueueKey, u64)>) {
-    let topic = first_topic(retry, exists).unwrap_or_default();
+fn first_message(
+    retry: &MessageRecord,
+    id_of: impl Fn(&str) -> Option<TopicId>,
+) -> (String, Option<(QueueKey, u64)>) {
+    let topic = first_topic(retry, id_of).map(|it| it.name).unwrap_or_default();
     (topic, property(retry, names::PLACE).and_then(|number| queued(number.parse().ok()?)))
 }
 
