@@ -18,8 +18,9 @@ use super::received::{sent_properties, unix_ms};
 /// Whether a dead letter whose line names the topic `origin` can be a message of `topic`. It can have failed in a topic of its consumer
 /// group, and a Java client leaves its namespace out of the name.
 fn may_be_from(origin: &str, topic: &str) -> bool {
-    let [origin_name, name] = [origin, topic].map(|it| it.rsplit('%').next());
-    owner(origin).is_some() || origin_name == name
+    origin == topic
+        || owner(origin).is_some()
+        || topic.split_once('%').is_some_and(|(_, name)| name == origin)
 }
 
 /// The delivery time of a delayed message.

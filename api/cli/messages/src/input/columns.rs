@@ -122,7 +122,8 @@ impl ColumnArgs {
         if has(cells, "dead_lettered_unix_ms") {
             // Dead letters can share a message id, and the broker does not compare their delays.
             let mut id = text("message_id")?;
-            for name in ["dead_letter_queue", "dead_letter_offset", "delay"] {
+            let delay = self.delay_column.as_deref().unwrap_or("delay");
+            for name in ["dead_letter_queue", "dead_letter_offset", delay] {
                 let part = text(name)?.unwrap_or_default();
                 id = id.map(|id| format!("{id}/{part}"));
             }
