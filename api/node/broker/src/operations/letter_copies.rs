@@ -66,7 +66,7 @@ pub struct FirstTopic {
 }
 
 /// `None` if the record does not say. A Java client that writes a copy itself leaves its namespace out of the name. So the topic in
-/// that namespace is meant if the original was there, or if the record names no original and only that topic exists.
+/// that namespace is meant if the original was there, or if only that topic exists.
 pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<FirstTopic> {
     let written = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
     let namespace = owner(&record.topic).and_then(|group| group.split_once('%'));
@@ -74,7 +74,7 @@ pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicI
     let twin = twin.and_then(|name| Some((id_of(&name)?, name)));
     let (name, is_ambiguous) = match (twin, original_queue(record)) {
         (Some((id, name)), Some(queue)) if queue.topic == id => (name, false),
-        (Some((_, name)), None) if id_of(written).is_none() => (name, false),
+        (Some((_, name)), _) if id_of(written).is_none() => (name, false),
         (twin, queue) => (written.to_owned(), twin.is_some() && queue.is_none()),
     };
     Some(FirstTopic { name, is_ambiguous })
@@ -263,6 +263,7 @@ mod tests {
     fn the_original_decides_between_a_topic_and_its_twin_in_the_namespace() {
         for (named, original_in, expected, is_ambiguous) in [
             ("jobs", None, "shop%jobs", false),
+            ("jobs", Some(9), "shop%jobs", false),
             ("shop%jobs", None, "shop%jobs", false),
             ("mail", Some(2), "shop%mail", false),
             ("mail", Some(3), "mail", false),
