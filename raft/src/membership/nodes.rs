@@ -210,7 +210,7 @@ impl Membership {
     }
 }
 
-/// Checks the nodes for new broker groups. An even number of replicas tolerates no more failures than one fewer.
+/// Checks the nodes for new broker groups. Their number must be odd: four replicas tolerate no more failures than three.
 fn check_placement(mut nodes: Vec<NodeId>) -> Result<Vec<NodeId>, RequestError> {
     nodes.sort_unstable();
     nodes.dedup();

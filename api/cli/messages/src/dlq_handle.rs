@@ -187,7 +187,8 @@ fn print_advice(counts: &BTreeMap<String, u64>) {
 }
 
 /// Warns of topics that are read-only, or that these dead letters take above their maximum backlog. The broker has accepted them
-/// before, so it does not refuse them. Also warns if they become dead letters of another consumer group. A user who may not read a topic gets no warning.
+/// before, so it does not refuse them. Also warns if they become dead letters of another consumer group. A user who may not read a topic
+/// gets no warning about its settings.
 async fn warn_of_topics(broker: &Broker, letters: &[admin::DeadLetter]) {
     let mut counts = BTreeMap::<&str, u64>::new();
     letters.iter().for_each(|letter| *counts.entry(&letter.topic).or_default() += 1);

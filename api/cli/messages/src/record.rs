@@ -78,7 +78,8 @@ pub struct Record {
     pub is_marked_empty: bool,
     /// Whether its line has [`terminal::other_type::OTHER_TYPE`].
     pub has_other_type: bool,
-    /// The topic of the dead letter that its line describes, and an id of that line. In that topic its dedup property counts only with this id.
+    /// The topic of the dead letter that its line describes, and an id of that line. In that topic, only a message with the same id and
+    /// content is a repeat.
     pub dead_letter: Option<(String, String)>,
     /// The timer key of a message that was due. The broker stores it as a property, and replaces no timer.
     pub spent_timer_key: Option<String>,

@@ -14,13 +14,14 @@ use machine::names::{QueueKey, TopicId};
 
 use super::origins::{Counts, Origins, Queue, topic_of};
 
-/// What the row of a dead letter says about its first topic.
+/// Where to find the first topic of a dead letter: in its row, or in its record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Row<'c> {
+    /// The row names the first topic.
     Names(&'c str),
-    /// Only the record names it.
+    /// Only the record names the first topic.
     Silent,
-    /// Its topic is deleted. If that was a topic of retries, the record names the first topic.
+    /// The topic in the row is deleted. If that was a topic of retries, the record names the first topic.
     Deleted,
 }
 
@@ -55,7 +56,7 @@ impl<'c> Letters<'c> {
         }
     }
 
-    /// Their numbers. Those of deleted topics are left out.
+    /// Counts the dead letters by first topic. Those that have failed in a deleted ordinary topic are left out.
     pub async fn count(&self, origins: &mut Origins<'_>) -> Counts {
         let (mut counts, mut silent, mut needs_records) = (Counts::default(), 0, false);
         let rows: BTreeMap<_, _> = self.counts.iter().map(|it| (it.from, self.row(it.from))).collect();
@@ -85,7 +86,7 @@ async fn read_queue(
     counts: &mut Counts,
 ) -> u64 {
     let (mut from, mut listed, mut silent) = (0, 0, 0);
-    // The rows that the broker group has not counted are among the silent ones, whatever they say.
+    // The broker group has looked at no further rows, so the caller already counts the further dead letters as unknown.
     while listed < DEAD_LETTER_ORIGINS_MAX {
         let page = origins.letters(queue, from).await;
         let Some(last) = page.last() else { break };

@@ -65,8 +65,8 @@ pub struct FirstTopic {
     pub is_ambiguous: bool,
 }
 
-/// `None` if the record does not say. A Java client that writes a copy itself leaves its namespace out of the name. So the topic in
-/// that namespace is meant if the original was there, or if only that topic exists.
+/// The first topic of a record, or `None` if the record names none. A Java client that writes a copy itself leaves its namespace out
+/// of the name. So the topic in that namespace is meant if the original was there, or if only that topic exists.
 pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<FirstTopic> {
     let written = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
     let namespace = owner(&record.topic).and_then(|group| group.split_once('%'));
@@ -179,7 +179,8 @@ impl Administrator<'_> {
         let Some((mut record, attempts)) = stored.map(original) else {
             return Ok(CopyResult::Ended(ResendResult::Unknown));
         };
-        // A refusal must not show that a topic exists. So it has the name in the record, unless that names another topic.
+        // A refusal must not show that a topic exists, so a caller without the right gets the name in the record. That name is not
+        // used if it is a topic, too: the message would go to the wrong one.
         let may_use = |name: &str| {
             self.access.may(caller, Action::Publish, Target::topic(name))
                 || catalog.topics.contains_key(&record.topic)
