@@ -58,7 +58,7 @@ async fn soon_if(is_busy: bool) {
 async fn transfer_from_stalled_disk(router: &Router, group: &Group) -> bool {
     let Some(successor) = router.most_caught_up(group, &group.voters()) else { return false };
     tracing::warn!(group = %group.id, %successor, "disk stalled: transferring leadership");
-    if let Err(fatal) = group.transfer_leader(successor).await {
+    if let Err(fatal) = router.begin_transfer(group, successor).await {
         tracing::debug!(group = %group.id, %fatal, "the Raft group has stopped");
         return false;
     }

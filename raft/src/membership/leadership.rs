@@ -104,7 +104,7 @@ impl Membership {
             }
             None => self.successor(group, &voters, deadline).await?,
         };
-        group.transfer_leader(to).await.map_err(|why| LeaderError::Refused(why.into()))?;
+        self.router.begin_transfer(group, to).await.map_err(|why| LeaderError::Refused(why.into()))?;
         loop {
             match group.leader() {
                 Some(leader) if leader != self.router.id => return Ok(leader),

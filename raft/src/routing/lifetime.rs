@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use machine::names::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -41,7 +42,19 @@ impl Router {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Boxed, so that tokio's code for a task is compiled once, not for each kind of task.
         let task: BoxFuture<'static, ()> = Box::pin(task);
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
+        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        // The set keeps a task that has ended until it is joined.
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(task);
+    }
+
+    /// Starts a transfer of the leadership, and the task that ends it if it fails. The error says why Raft has stopped.
+    pub(crate) async fn begin_transfer(&self, group: &Group, to: NodeId) -> Result<(), String> {
+        let (ending, mut stop) = (group.transfer_leader(self.id, to).await?, self.stop.subscribe());
+        self.spawn(async move {
+            unless_stopped(&mut stop, ending).await;
+        });
+        Ok(())
     }
 
     /// Tells all tasks and requests to end.

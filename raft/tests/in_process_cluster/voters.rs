@@ -422,3 +422,54 @@ async fn a_reset_moves_no_cursor_while_one_broker_group_has_no_quorum() {
     let place = node.offsets().cursor(&topic, led, Some(consumer.id), test_deadline()).await;
     assert!(!place.expect("g2 has a quorum").begun, "the reset is half done");
 }
+
+async fn term_seen(node: &Node) -> u64 {
+    let status = node.reports().status().await;
+    status.groups.iter().find(|group| group.group == GROUP).expect("the group").term
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_to_a_node_that_has_just_lost_its_vote_ends() {
+    let cluster = Cluster::start(3, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    let (node, deadline) = (cluster.node(1), test_deadline());
+    let send = async |id: String| {
+        let sent = node.messages().publish_to(vec![message(&topic, 0, &id, None)], test_deadline()).await;
+        sent[0].clone().expect("no error reaches the sender");
+    };
+    let senders = (0..4).map(async |sender| {
+        for number in 0..u32::MAX {
+            send(format!("m{sender}-{number}")).await;
+        }
+    });
+    let race = async {
+        change(node, 3, false).await;
+        loop {
+            assert!(Instant::now() < deadline, "no transfer has waited for entries");
+            change(node, 2, true).await;
+            node.cluster().transfer_leader(GROUP, Some(NodeId(1)), deadline).await.expect("transferred");
+            let term = term_seen(node).await;
+            // The transfer pauses here if node 2 lacks an entry. Otherwise it begins a new term, and the race is repeated.
+            let mut transfer = node.cluster().transfer_leader(GROUP, Some(NodeId(2)), deadline);
+            let is_paused = futures::poll!(&mut transfer).is_pending();
+            assert_eq!(change(node, 2, false).await, [1]);
+            if !is_paused || term_seen(node).await != term {
+                continue;
+            }
+            let next_term = async {
+                while term_seen(node).await == term {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            };
+            tokio::select! {
+                ended = transfer => assert!(ended.is_err(), "a node without a vote leads"),
+                () = next_term => return,
+            }
+        }
+    };
+    tokio::select! {
+        () = race => {}
+        _ = futures::future::join_all(senders) => unreachable!("the senders never end"),
+    }
+    send("last".to_owned()).await;
+}

@@ -6,16 +6,19 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use machine::catalog::NodeInfo;
 use machine::names::NodeId;
-use openraft::BasicNode;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::{BasicNode, Vote};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::group::Group;
+use crate::group::consensus::types::log_id;
 use crate::group::rejoin::Leadership;
 
 /// Delay between the campaigns of two voters.
 const TURN: Duration = Duration::from_millis(60);
+/// A transfer has failed after this many of the longest election timeouts. Followers campaign by themselves after two.
+const TRANSFER_TIMEOUTS: u32 = 4;
 
 impl Group {
     /// The voters, as far as this replica knows, in ascending order of their ids. None before the Raft group starts.
@@ -134,15 +137,44 @@ impl Group {
         })
     }
 
-    /// Starts a transfer of the leadership to a voter. Has no effect if this replica does not lead.
+    /// Starts a transfer of the leadership to a voter. Has no effect if this replica does not lead. The caller must run the returned
+    /// task, which ends a transfer that fails.
     ///
     /// # Errors
     /// The reason why Raft has stopped.
     #[inline(never)]
-    pub fn transfer_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(
-            async move { self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| fatal.to_string()) },
-        )
+    pub fn transfer_leader(
+        &self,
+        own: NodeId,
+        to: NodeId,
+    ) -> BoxFuture<'_, Result<BoxFuture<'static, ()>, String>> {
+        Box::pin(async move {
+            self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| fatal.to_string())?;
+            let led = self.followed().filter(|led| led.node == own);
+            Ok(Box::pin(self.clone().end_failed_transfer(led, to)) as BoxFuture<'static, ()>)
+        })
+    }
+
+    /// A leader that transfers its role accepts no command until a later term, and openraft never cancels the transfer. No later term
+    /// comes if no other voter campaigns, for example because `to` has just lost its vote. So the leader begins that term itself.
+    async fn end_failed_transfer(self, led: Option<Leadership>, to: NodeId) {
+        let Some(Leadership { term, node: own }) = led else { return };
+        let until = Instant::now()
+            + Duration::from_millis(self.raft.config().election_timeout_max) * TRANSFER_TIMEOUTS;
+        while self.followed() == led && Instant::now() < until {
+            self.wait_for_change(until).await;
+        }
+        if self.followed() != led {
+            return;
+        }
+        tracing::warn!(group = %self.id, %to, "no node has taken over the leadership: ending this term");
+        // A vote that nobody has asked for elects nobody. This log id is below every entry of a later leader, so such an entry
+        // refuses the vote.
+        let mut request = VoteRequest::new(Vote::new(term + 1, to.0), Some(log_id(term, own.0, u64::MAX)));
+        request.leadership_transfer = true;
+        if self.raft.vote(request).await.is_ok() && self.voters() == [own] {
+            let _ = self.raft.trigger().elect(false).await;
+        }
     }
 
     /// Campaigns after the leader `crashed` has lost its process or its machine, if this node `own` is one of the `voters`. Those
