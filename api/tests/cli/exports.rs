@@ -15,13 +15,14 @@ pub(super) fn send_as_rocketmq_4(node: &Node, topic: &str, body: &str, propertie
     send_with_flags(node, topic, body, properties, ("0", "0"));
 }
 
+/// Returns the id that the broker gives the message.
 pub(super) fn send_with_flags(
     node: &Node,
     topic: &str,
     body: &str,
     properties: &[(&str, &str)],
     (flag, sys_flag): (&str, &str),
-) {
+) -> String {
     let properties: String =
         properties.iter().map(|(name, value)| format!("{name}\u{1}{value}\u{2}")).collect();
     let fields = json!({
@@ -41,6 +42,7 @@ pub(super) fn send_with_flags(
     stream.read_exact(&mut answer).unwrap();
     let answer: Value = serde_json::from_slice(&answer).unwrap();
     assert_eq!(answer["code"], 0, "{answer}");
+    answer["extFields"]["msgId"].as_str().expect("an id").to_owned()
 }
 
 fn sorted_bodies(node: &Node, topic: &str) -> Vec<String> {

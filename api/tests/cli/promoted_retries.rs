@@ -2,7 +2,7 @@
 
 use testkit::{until, until_ok};
 
-use super::exports::send_as_rocketmq_4;
+use super::exports::{send_as_rocketmq_4, send_with_flags};
 use super::shell::Node;
 
 fn source_with_retries(bodies: &[&str]) -> Node {
@@ -143,6 +143,59 @@ fn a_first_topic_is_found_without_its_namespace() {
         [copy.bodies("shop%jobs"), copy.bodies("%RETRY%shop%mail")],
         [["%DLQ%shop%mail"], ["%RETRY%shop%mail"]]
     );
+}
+
+/// Sends a message, and returns the number by which a copy names it.
+fn number_of(node: &Node, topic: &str, body: &str, properties: &[(&str, &str)]) -> String {
+    let id = send_with_flags(node, topic, body, properties, ("0", "0"));
+    u64::from_str_radix(&id[id.len() - 16..], 16).unwrap().to_string()
+}
+
+/// A source with `jobs` and `shop%jobs`, and the number of a message in each.
+fn source_with_twins() -> (Node, [String; 2]) {
+    let source = Node::start();
+    source.run("ledgermq group create shop%mail --from first");
+    let places = ["jobs", "shop%jobs"].map(|topic| {
+        source.run(&format!("ledgermq topic create {topic} --queues 1"));
+        number_of(&source, topic, "job", &[])
+    });
+    (source, places)
+}
+
+#[test]
+fn each_mirror_copies_only_the_retries_of_its_own_twin() {
+    let (source, [plain, namespaced]) = source_with_twins();
+    let retry = |body, place: &str| {
+        number_of(&source, "%RETRY%shop%mail", body, &[("RETRY_TOPIC", "jobs"), ("DUP_INFO", place)])
+    };
+    // After `dlq retry`, a copy names a retry as its original.
+    retry("plain again", &retry("plain", &plain));
+    retry("namespaced again", &retry("namespaced", &namespaced));
+
+    for (topic, expected) in
+        [("jobs", ["plain", "plain again"]), ("shop%jobs", ["namespaced", "namespaced again"])]
+    {
+        let (copy, port) = (Node::start(), source.port);
+        copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{port} --topics {topic} --groups '*'"));
+        until_ok(|| {
+            let listed = copy.run("ledgermq mirror promote dr --dry-run 2>&1 || true");
+            listed.contains("leave nothing").then_some(()).ok_or(listed)
+        });
+        copy.run("ledgermq mirror promote dr --yes");
+        assert_eq!(copy.bodies("%RETRY%shop%mail"), expected);
+    }
+}
+
+#[test]
+fn a_dead_letter_that_a_client_writes_shows_its_namespace_and_returns_there() {
+    let (source, _) = source_with_twins();
+    send_as_rocketmq_4(&source, "%DLQ%shop%mail", "failed", &[("RETRY_TOPIC", "jobs")]);
+    let listed = source.run("ledgermq dlq list shop%mail -o json");
+    assert!(listed.contains("shop%jobs"), "{listed}");
+
+    source.run("ledgermq dlq resend shop%mail --all --yes");
+    assert_eq!(source.bodies("jobs"), ["job"]);
+    assert_eq!(source.bodies("shop%jobs"), ["job", "failed"]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use super::body;
 use super::received::{sent_properties, unix_ms};
 
 /// Whether a dead letter whose line names the topic `origin` can be a message of `topic`. It can have failed in a topic of its consumer
-/// group, and a Java client leaves its namespace out of the name.
+/// group, and an older version can have stored the name without its namespace.
 fn may_be_from(origin: &str, topic: &str) -> bool {
     origin == topic
         || owner(origin).is_some()

@@ -60,7 +60,7 @@ impl Promotion<'_> {
                 if first < owed.end || owed.delayed > 0 {
                     let origins = self.origins((group, owed.queue), first, deadline).await?;
                     let counts = counts.entry(consumer.name.clone()).or_default();
-                    self.add_origins(&consumer.name, counts, (group, owed.queue), origins, deadline).await?;
+                    self.add_origins(counts, (group, owed.queue), origins, deadline).await?;
                 }
             }
         }
@@ -120,7 +120,6 @@ impl Promotion<'_> {
     /// Adds the retries of a queue. They must be read before this call, so that each lane which has stored one of them has begun.
     async fn add_origins(
         &self,
-        consumer: &str,
         counts: &mut Counts,
         (group, queue): (RaftGroupId, QueueKey),
         origins: Origins,
@@ -128,10 +127,6 @@ impl Promotion<'_> {
     ) -> Result<(), String> {
         for ((name, original), count) in origins {
             counts.all += count;
-            // A Java client leaves its namespace out of the name.
-            let twin = consumer.split_once('%').map(|(namespace, _)| format!("{namespace}%{name}"));
-            let twin = twin.filter(|_| !self.catalog.topics.contains_key(&name));
-            let name = twin.unwrap_or(name);
             let copy: Option<&Topic> = self.copies.iter().find(|copy| copy.name == name).copied();
             let Some(copy) = copy else { continue };
             let lanes = vec![Lane { copy: copy.id, queue }];

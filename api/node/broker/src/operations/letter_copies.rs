@@ -56,28 +56,27 @@ pub fn retry_topic(record: &MessageRecord) -> &str {
     named.filter(|_| owner(&record.topic).is_some()).map_or(&record.topic, |(_, topic)| topic)
 }
 
-/// The topic that a retry or a dead letter was first sent to.
-#[derive(Debug, PartialEq, Eq)]
-pub struct FirstTopic {
-    /// Its name.
-    pub name: String,
-    /// Whether the record can also mean the topic of that name in the namespace of its consumer group.
-    pub is_ambiguous: bool,
+/// The name of `topic` in the namespace of the consumer group that owns `own_topic`, if that group has one.
+pub fn in_namespace(own_topic: &str, topic: &str) -> Option<String> {
+    let (namespace, _) = owner(own_topic)?.split_once('%')?;
+    Some(format!("{namespace}%{topic}"))
 }
 
-/// The first topic of a record, or `None` if the record names none. A Java client that writes a copy itself leaves its namespace out
-/// of the name. So the topic in that namespace is meant if the original was there, or if only that topic exists.
-pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<FirstTopic> {
+/// The topic that a retry or a dead letter was first sent to, or `None` if the record names none.
+///
+/// A node stores the full name. Older versions stored the name that a Java client had written without its namespace. That name is
+/// completed only if the original proves it, so a mirror, which knows fewer topics, never gets another topic than its source.
+pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<String> {
     let written = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
-    let namespace = owner(&record.topic).and_then(|group| group.split_once('%'));
-    let twin = namespace.map(|(namespace, _)| format!("{namespace}%{written}"));
-    let twin = twin.and_then(|name| Some((id_of(&name)?, name)));
-    let (name, is_ambiguous) = match (twin, original_queue(record)) {
-        (Some((id, name)), Some(queue)) if queue.topic == id => (name, false),
-        (Some((_, name)), _) if id_of(written).is_none() => (name, false),
-        (twin, queue) => (written.to_owned(), twin.is_some() && queue.is_none()),
-    };
-    Some(FirstTopic { name, is_ambiguous })
+    let has_original = |name: &String| original_queue(record).is_some_and(|it| id_of(name) == Some(it.topic));
+    Some(in_namespace(&record.topic, written).filter(has_original).unwrap_or_else(|| written.to_owned()))
+}
+
+/// Removes [`PLACE`] from a retry. The retry gets the full name of its [`first_topic`], which the place can be needed for.
+pub fn forget_place(record: &mut MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) {
+    let first = first_topic(record, id_of).unwrap_or_else(|| retry_topic(record).to_owned());
+    record.properties.retain(|(name, _)| name != PLACE && name != RETRY_TOPIC);
+    record.properties.push((RETRY_TOPIC.to_owned(), first));
 }
 
 /// The queue in which the original of a copy was.
@@ -185,8 +184,8 @@ impl Administrator<'_> {
             self.access.may(caller, Action::Publish, Target::topic(name))
                 || catalog.topics.contains_key(&record.topic)
         };
-        if let Some(first) = first.filter(|it| may_use(&it.name)) {
-            record.topic = first.name;
+        if let Some(first) = first.filter(|name| may_use(name)) {
+            record.topic = first;
         }
         if record.topic.starts_with(DEAD_LETTERS) {
             // It names no original topic. A refusal would stop an older command before the other dead letters.
@@ -238,39 +237,42 @@ mod tests {
     use super::*;
     use crate::message::number::of_queued;
 
-    /// The first topic in a cluster with the topics `shop%jobs` (1), `shop%mail` (2) and `mail` (3).
-    fn first(topic: &str, named: Option<&str>, original_in: Option<u32>) -> Option<(String, bool)> {
+    fn copy(topic: &str, named: Option<&str>, original_in: Option<u32>) -> MessageRecord {
         let place =
             original_in.map(|id| of_queued(QueueKey { topic: TopicId(id), number: 0 }, 5).to_string());
         let properties = [(RETRY_TOPIC, named.map(str::to_owned)), (PLACE, place)];
         let properties =
             properties.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
-        let record = MessageRecord { topic: topic.to_owned(), properties, ..MessageRecord::default() };
-        let id_of = |name: &str| {
-            (1..).zip(["shop%jobs", "shop%mail", "mail"]).find(|it| it.1 == name).map(|it| TopicId(it.0))
-        };
-        first_topic(&record, id_of).map(|it| (it.name, it.is_ambiguous))
+        MessageRecord { topic: topic.to_owned(), properties, ..MessageRecord::default() }
+    }
+
+    fn id_of(name: &str) -> Option<TopicId> {
+        (1..).zip(["shop%jobs", "shop%mail", "mail"]).find(|it| it.1 == name).map(|it| TopicId(it.0))
     }
 
     #[test]
     fn only_the_record_of_a_consumer_group_names_another_first_topic() {
-        assert_eq!(first("jobs", Some("forwarded"), None), Some(("jobs".into(), false)));
-        assert_eq!(first("%RETRY%g", Some("jobs"), None), Some(("jobs".into(), false)));
-        assert_eq!(first("%RETRY%g", None, None), None);
-        assert_eq!(first("%RETRY%g", Some("%DLQ%g"), None), None);
+        let first = |topic, named| first_topic(&copy(topic, named, None), id_of);
+        assert_eq!(first("jobs", Some("forwarded")).as_deref(), Some("jobs"));
+        assert_eq!(first("%RETRY%g", Some("jobs")).as_deref(), Some("jobs"));
+        assert_eq!(first("%RETRY%g", None), None);
+        assert_eq!(first("%RETRY%g", Some("%DLQ%g")), None);
     }
 
     #[test]
-    fn the_original_decides_between_a_topic_and_its_twin_in_the_namespace() {
-        for (named, original_in, expected, is_ambiguous) in [
-            ("jobs", None, "shop%jobs", false),
-            ("jobs", Some(9), "shop%jobs", false),
-            ("shop%jobs", None, "shop%jobs", false),
-            ("mail", Some(2), "shop%mail", false),
-            ("mail", Some(3), "mail", false),
-            ("mail", None, "mail", true),
+    fn only_the_original_adds_a_namespace_to_a_stored_name() {
+        for (named, original_in, expected) in [
+            ("jobs", Some(1), "shop%jobs"),
+            ("jobs", Some(9), "jobs"),
+            ("jobs", None, "jobs"),
+            ("shop%jobs", None, "shop%jobs"),
+            ("mail", Some(2), "shop%mail"),
+            ("mail", Some(3), "mail"),
         ] {
-            assert_eq!(first("%DLQ%shop%g", Some(named), original_in), Some((expected.into(), is_ambiguous)));
+            let mut record = copy("%DLQ%shop%g", Some(named), original_in);
+            assert_eq!(first_topic(&record, id_of).as_deref(), Some(expected));
+            forget_place(&mut record, id_of);
+            assert_eq!(record.properties, [(RETRY_TOPIC.to_owned(), expected.to_owned())]);
         }
     }
 }

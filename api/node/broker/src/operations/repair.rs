@@ -3,7 +3,7 @@
 //! A consumer group with leases gets them back in its cursor. Consumers of RocketMQ 4 read by offset, so they get a copy in the topic
 //! of their group's retries. The cursor knows how its consumer group reads.
 
-use machine::catalog::{ConsumerGroup, Topic};
+use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::command::LetterAction;
 use machine::features::FeatureLevel;
 use machine::hash::hash128;
@@ -12,7 +12,7 @@ use machine::request::{DeadLettersWanted, Handling, ResendResult};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 
-use super::letter_copies::{PLACE, RECONSUME_TIMES, RETRY_TOPIC, retry_topic};
+use super::letter_copies::{RECONSUME_TIMES, forget_place};
 use super::letter_marks::{Mark, MarkKind};
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish};
@@ -89,7 +89,7 @@ impl Administrator<'_> {
             _ => {}
         }
         let Ok(record) = MessageRecord::decode(&letter.record) else { return Ok(ResendResult::Unknown) };
-        let record = fresh_retry(record);
+        let record = fresh_retry(record, &self.node.catalog());
         let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
         let send_id = Some(hash128(&place.concat()));
         let message = NewMessage {
@@ -109,9 +109,8 @@ impl Administrator<'_> {
 
 /// A retry without attempts. It does not name its original either: the copy can fail before its dead letter is marked, and that
 /// failure would count as a repeat.
-fn fresh_retry(mut record: MessageRecord) -> MessageRecord {
-    let first = retry_topic(&record).to_owned();
-    record.properties.retain(|(name, _)| ![RECONSUME_TIMES, PLACE, RETRY_TOPIC].contains(&name.as_str()));
-    record.properties.push((RETRY_TOPIC.to_owned(), first));
+fn fresh_retry(mut record: MessageRecord, catalog: &Catalog) -> MessageRecord {
+    forget_place(&mut record, |name| Some(catalog.topics.get(name)?.id));
+    record.properties.retain(|(name, _)| name != RECONSUME_TIMES);
     MessageRecord { due_ms: None, half: false, lite_topic: None, ..record }
 }

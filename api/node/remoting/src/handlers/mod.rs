@@ -16,6 +16,7 @@ mod light_queues;
 pub mod locking;
 mod locks;
 mod members;
+mod namespaces;
 pub mod neighbours;
 mod offsets;
 mod originals;

@@ -19,7 +19,7 @@ use wire::properties::SHARDING_KEY;
 
 use super::reply_to::{ReplyTo, stamped};
 use super::retry::FIRST_LEVEL;
-use super::{Handler, originals, own_topics, recall};
+use super::{Handler, namespaces, originals, own_topics, recall};
 use crate::commands::send::{BatchEntry, SendHeader, check_properties, is_batch, read_batch, topic};
 use crate::commands::{Refusal, Reply, check_length};
 use crate::frame::Frame;
@@ -57,6 +57,7 @@ pub async fn send(
 
     if own_topics::is_own(&header.topic) {
         Box::pin(own_topics::create_for_send(handler, caller, &header.topic)).await?;
+        Box::pin(namespaces::complete(handler, caller, &mut header)).await?;
     }
     // A client may ask before its first heartbeat. A forwarded request message has a stamp, or names another client.
     let asker = ReplyTo::of(&header.properties)
