@@ -212,6 +212,21 @@ fn dead_letters_beyond_the_records_that_an_inventory_reads_can_be_of_any_topic()
 }
 
 #[test]
+fn dead_letters_beyond_the_bytes_that_an_inventory_reads_get_a_warning() {
+    let source = source_with_retries(&[]);
+    source.run("ledgermq group delete-subscription mail jobs --yes");
+    // An inventory reads 64 MiB, and ends with the page that exceeds them.
+    let body = "x".repeat(1 << 20);
+    for _ in 0..90 {
+        send_as_rocketmq_4(&source, "%DLQ%mail", &body, &[("RETRY_TOPIC", "results")]);
+    }
+    send_as_rocketmq_4(&source, "%DLQ%mail", "job", &[("RETRY_TOPIC", "jobs")]);
+    let copy = copy_that_lists(&source, "other", "dead letters whose topics the source has not read");
+    let promoted = copy.run("ledgermq mirror promote dr --yes 2>&1");
+    assert!(promoted.contains("check them with `dlq list`"), "{promoted}");
+}
+
+#[test]
 fn a_retry_without_a_first_topic_is_listed() {
     let source = source_with_retries(&[]);
     send_as_rocketmq_4(&source, "%RETRY%mail", "failed", &[("RETRY_TOPIC", "%DLQ%mail")]);

@@ -220,8 +220,11 @@ impl MirrorClient for Sources {
             if let Some(rocketmq) = &source.rocketmq {
                 return rocketmq.inventory(link, queues, self.catalog.latest()).await;
             }
-            let request =
-                ReadInventoryRequest { topics: by_topic(queues), group_patterns: link.groups.clone() };
+            let request = ReadInventoryRequest {
+                topics: by_topic(queues),
+                group_patterns: link.groups.clone(),
+                with_unread_dead_letters: true,
+            };
             let read = source.call(|broker| {
                 let request = broker.headers.request(request.clone(), CALL_TIMEOUT);
                 async move {
@@ -238,7 +241,7 @@ impl MirrorClient for Sources {
                 return Ok(inventory);
             };
             link.check_source(cluster_of(&read.cluster_id)?)?;
-            Ok(admin::mirrors::inventory::inventory(read))
+            Ok(admin::mirrors::inventory_wire::inventory(read))
         })
     }
 

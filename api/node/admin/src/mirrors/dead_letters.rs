@@ -32,6 +32,17 @@ pub(super) struct Letters<'c> {
     counts: Vec<DeadLetterCount>,
 }
 
+/// The open dead letters of a consumer group.
+#[derive(Default)]
+pub(super) struct Counted {
+    /// Those whose row or record was read, by first topic. Those that have failed in a deleted ordinary topic are left out.
+    pub by_topic: Counts,
+    /// Those with a [`Row::Silent`] whose record was not read.
+    pub unread: u64,
+    /// The same with a [`Row::Deleted`]. Most such dead letters are of that deleted topic.
+    pub unread_of_deleted: u64,
+}
+
 /// Sorts the counts of all broker groups.
 pub(super) fn by_topic<'c>(catalog: &'c Catalog, counts: &[DeadLetterCount]) -> Vec<Letters<'c>> {
     let mut sorted = BTreeMap::<TopicId, Vec<DeadLetterCount>>::new();
@@ -56,36 +67,35 @@ impl<'c> Letters<'c> {
         }
     }
 
-    /// Counts the dead letters by first topic. Those that have failed in a deleted ordinary topic are left out.
-    pub async fn count(&self, origins: &mut Origins<'_>) -> Counts {
-        let (mut counts, mut silent, mut needs_records) = (Counts::default(), 0, false);
+    pub async fn count(&self, origins: &mut Origins<'_>) -> Counted {
+        let mut counted = Counted::default();
         let rows: BTreeMap<_, _> = self.counts.iter().map(|it| (it.from, self.row(it.from))).collect();
         for DeadLetterCount { from, count, .. } in &self.counts {
             match rows[from] {
-                Row::Names(topic) => counts.add(topic, *count),
-                Row::Silent => (silent, needs_records) = (silent + count, true),
-                Row::Deleted => needs_records = true,
+                Row::Names(topic) => counted.by_topic.add(topic, *count),
+                Row::Silent => counted.unread += count,
+                Row::Deleted => counted.unread_of_deleted += count,
             }
         }
-        for (number, group) in (0..).zip(&self.topic.queues).filter(|_| needs_records) {
-            let queue = (*group, QueueKey { topic: self.topic.id, number });
-            silent =
-                silent.saturating_sub(read_queue(self.catalog, origins, queue, &rows, &mut counts).await);
+        if counted.unread + counted.unread_of_deleted > 0 {
+            for (number, group) in (0..).zip(&self.topic.queues) {
+                let queue = (*group, QueueKey { topic: self.topic.id, number });
+                read_queue(self.catalog, origins, queue, &rows, &mut counted).await;
+            }
         }
-        counts.add("", silent);
-        counts
+        counted
     }
 }
 
-/// Adds the dead letters whose rows do not name their topic. Returns how many of them had a [`Row::Silent`].
+/// Reads the dead letters whose rows do not name their topic, and moves them from the unread ones to their topics.
 async fn read_queue(
     catalog: &Catalog,
     origins: &mut Origins<'_>,
     queue: Queue,
     rows: &BTreeMap<Option<TopicId>, Row<'_>>,
-    counts: &mut Counts,
-) -> u64 {
-    let (mut from, mut listed, mut silent) = (0, 0, 0);
+    counted: &mut Counted,
+) {
+    let (mut from, mut listed) = (0, 0);
     // The broker group has looked at no further rows, so the caller already counts the further dead letters as unknown.
     while listed < DEAD_LETTER_ORIGINS_MAX {
         let page = origins.letters(queue, from).await;
@@ -97,14 +107,15 @@ async fn read_queue(
             .filter(|(_, row)| !matches!(row, Row::Names(_)))
             .unzip();
         let read = origins.read(queue, &offsets, |at, record| {
-            silent += u64::from(kinds[at] == Row::Silent);
-            if let Some(record) = record.filter(|it| kinds[at] == Row::Silent || is_system_topic(&it.topic)) {
-                counts.add(topic_of(catalog, &record), 1);
+            let is_silent = kinds[at] == Row::Silent;
+            let unread = if is_silent { &mut counted.unread } else { &mut counted.unread_of_deleted };
+            *unread = unread.saturating_sub(1);
+            if let Some(record) = record.filter(|it| is_silent || is_system_topic(&it.topic)) {
+                counted.by_topic.add(topic_of(catalog, &record), 1);
             }
         });
         if read.await < offsets.len() || page.len() < DEAD_LETTERS_PAGE_MAX {
             break;
         }
     }
-    silent
 }

@@ -18,7 +18,7 @@ use machine::query::CursorPlace;
 use machine::request::RequestError;
 use machine::rules::keeping::{self, Need};
 use proto::admin::{
-    self, OwedQueue, ReadDelayedRequest, ReadDelayedResponse, ReadInventoryRequest, ReadInventoryResponse,
+    OwedQueue, ReadDelayedRequest, ReadDelayedResponse, ReadInventoryRequest, ReadInventoryResponse,
     SourceQueues,
 };
 use raft::limits::MIRROR_UNACKED_AT_ONCE;
@@ -26,7 +26,10 @@ use tokio::time::Instant;
 
 use crate::limits::{INVENTORY_LAGS_AT_ONCE, SOURCE_ELECTION_WAIT_MAX};
 use crate::mirrors::bounds::{check_patterns, check_queues};
+use crate::mirrors::dead_letters::Counted;
+use crate::mirrors::inventory_wire::{wire_item, wire_queue};
 use crate::mirrors::origins::Origins;
+use crate::mirrors::retries::Unfinished;
 use crate::mirrors::source::{id, readable};
 use crate::mirrors::{dead_letters, retries};
 
@@ -102,9 +105,12 @@ pub(crate) async fn read(
 }
 
 impl<'a> Inventory<'a> {
+    fn item(&self, topic: &str, group: &str, cause: Cause) -> LeftBehind {
+        LeftBehind::new(topic, if self.may(Action::Get, Target::group(group)) { group } else { "" }, cause)
+    }
+
     fn list(&mut self, topic: &str, group: &str, cause: Cause) {
-        let group = if self.may(Action::Get, Target::group(group)) { group } else { "" };
-        self.answer.left_behind.push(wire_item(LeftBehind::new(topic, group, cause)));
+        self.answer.left_behind.push(wire_item(self.item(topic, group, cause)));
     }
 
     fn may(&self, action: Action, target: Target<'_>) -> bool {
@@ -309,9 +315,17 @@ impl<'a> Inventory<'a> {
         true
     }
 
-    /// Whether an item about a topic of this name can concern the promotion. An empty name stands for any topic.
-    fn is_requested(&self, topic: &str) -> bool {
-        topic.is_empty() || self.catalog.topics.get(topic).is_some_and(|it| self.topics.contains_key(&it.id))
+    /// Lists retries or dead letters if their first topic can be a requested one. An empty `origin` stands for any topic.
+    fn list_by_origin(&mut self, origin: &str, group: &str, cause: Cause) {
+        let is_requested = self.catalog.topics.get(origin).is_some_and(|it| self.topics.contains_key(&it.id));
+        if is_requested || origin.is_empty() {
+            let mut item = self.item(origin, group, cause);
+            if origin.is_empty() && !Origins::can_read(self.catalog) {
+                item.text +=
+                    ". To learn their topics, run `ledgermq cluster feature-level --raise` at the source";
+            }
+            self.answer.left_behind.push(wire_item(item));
+        }
     }
 
     /// Hands over the unfinished retries of the selected consumer groups, and lists those that cannot be taken over.
@@ -328,17 +342,14 @@ impl<'a> Inventory<'a> {
             let is_visible = self.may(Action::Get, Target::group(&name[RETRIES.len()..]));
             let name = if is_visible { name } else { "the retries of another consumer group" };
             for (origin, reader, cause) in retries.left_behind(name, origins).await {
-                if self.is_requested(&origin) {
-                    self.list(&origin, names[&reader], cause);
-                }
+                self.list_by_origin(&origin, names[&reader], cause);
             }
         }
     }
 
     fn hand_over(&mut self, topic: &Topic, group: &str, owed: &QueueOwed, place: &CursorPlace) {
-        let mut unacked: Vec<u64> = place.unacked.iter().copied().filter(|it| *it >= owed.first).collect();
-        let mut unread_offset = place.next.clamp(owed.first, owed.end);
-        let first = unacked.first().copied().unwrap_or(unread_offset);
+        let Unfinished { first, unread_offset, unacked, is_cut } =
+            Unfinished::of(owed.first..owed.end, place, MIRROR_UNACKED_AT_ONCE - self.unacked);
         if first >= owed.end && owed.delayed == 0 {
             return;
         }
@@ -348,9 +359,8 @@ impl<'a> Inventory<'a> {
             );
             return self.list("", group, Cause::Unknown(why));
         }
-        if self.unacked + unacked.len() > MIRROR_UNACKED_AT_ONCE {
-            self.list("", group, Cause::Unacked);
-            (unread_offset, unacked) = (first, Vec::new());
+        if is_cut {
+            self.list("", group, Cause::UnackedRetries);
         }
         self.unacked += unacked.len();
         self.answer.retries.push(OwedQueue { unread_offset, unacked, ..wire_queue(topic, owed, first) });
@@ -398,10 +408,17 @@ impl<'a> Inventory<'a> {
         // The dead letters of other consumer groups must not use up the records that may be read.
         all.sort_by_key(|(is_concerned, _)| !is_concerned);
         for (is_concerned, letters) in all {
-            for (origin, count) in letters.count(origins).await {
-                if self.is_requested(&origin) && (is_concerned || !origin.is_empty()) {
-                    self.list(&origin, letters.group(), Cause::DeadLetters(count));
+            let Counted { mut by_topic, unread, unread_of_deleted } = letters.count(origins).await;
+            let (unknown, unlikely) =
+                if is_concerned { (unread, unread_of_deleted) } else { (0, unread + unread_of_deleted) };
+            by_topic.add("", unknown);
+            for (origin, count) in by_topic {
+                if is_concerned || !origin.is_empty() {
+                    self.list_by_origin(&origin, letters.group(), Cause::DeadLetters(count));
                 }
+            }
+            if unlikely > 0 && self.request.with_unread_dead_letters {
+                self.list_by_origin("", letters.group(), Cause::UnreadDeadLetters(unlikely));
             }
         }
     }
@@ -435,58 +452,4 @@ pub(crate) async fn delayed(
         last_number,
         is_last: page.is_last,
     })
-}
-
-fn wire_queue(topic: &Topic, owed: &QueueOwed, first_offset: u64) -> OwedQueue {
-    OwedQueue {
-        topic: topic.name.clone(),
-        id: topic.id.0,
-        queue: owed.queue.number,
-        first_offset,
-        end_offset: owed.end,
-        delayed: owed.delayed,
-        unexpired_offset: owed.first,
-        timers_changed_at: owed.timers_changed_at,
-        position: owed.position,
-        ..OwedQueue::default()
-    }
-}
-
-pub(super) fn wire_item(LeftBehind { kind, topic, group, messages, text }: LeftBehind) -> admin::LeftBehind {
-    admin::LeftBehind { kind, topic, group, messages, text }
-}
-
-/// The inventory of a source, for the cluster that promotes its copies.
-pub fn inventory(answer: ReadInventoryResponse) -> raft::node::Inventory {
-    let source = |it: &OwedQueue| raft::node::SourceQueue {
-        topic: it.topic.clone(),
-        original: it.id,
-        queue: it.queue,
-        offset: it.first_offset,
-    };
-    let retries = |it: OwedQueue| raft::node::OwedRetries {
-        queue: source(&it),
-        unread: it.unread_offset.min(it.end_offset),
-        unacked: it.unacked.into_iter().collect(),
-    };
-    let queue = |it: OwedQueue| raft::node::OwedQueue {
-        queue: source(&it),
-        end: it.end_offset,
-        delayed: it.delayed,
-        timers_changed_at: it.timers_changed_at,
-        position: it.position,
-        kept_from: Some(it.unexpired_offset),
-    };
-    let item = |admin::LeftBehind { kind, topic, group, messages, text }| LeftBehind {
-        kind,
-        topic,
-        group,
-        messages,
-        text,
-    };
-    raft::node::Inventory {
-        queues: answer.queues.into_iter().map(queue).collect(),
-        retries: answer.retries.into_iter().map(retries).collect(),
-        left_behind: answer.left_behind.into_iter().map(item).collect(),
-    }
 }

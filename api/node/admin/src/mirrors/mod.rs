@@ -5,7 +5,8 @@ mod bounds;
 mod certificates;
 pub(crate) mod cursors;
 mod dead_letters;
-pub mod inventory;
+pub(crate) mod inventory;
+pub mod inventory_wire;
 pub mod keeping;
 mod origins;
 mod retries;
@@ -27,7 +28,7 @@ use proto::admin::{
 use raft::node::{CopyReport, LinkReport, MirrorReports};
 use tokio::time::Instant;
 
-use crate::mirrors::inventory::wire_item;
+use crate::mirrors::inventory_wire::wire_item;
 use crate::users::{audit, key};
 
 /// The data that an encrypted secret of a mirror is bound to. No user has a name with a blank.

@@ -77,17 +77,21 @@ impl<'a> Origins<'a> {
         catalog: &'a Catalog,
         deadline: Instant,
     ) -> Origins<'a> {
-        let can_read = catalog.feature_level >= FeatureLevel::OWN_JOBS;
         Origins {
             broker,
             caller,
             catalog,
             deadline,
-            records_left: if can_read { INVENTORY_RECORDS_MAX } else { 0 },
+            records_left: if Origins::can_read(catalog) { INVENTORY_RECORDS_MAX } else { 0 },
             bytes_left: INVENTORY_RECORD_BYTES_MAX,
             retries: BTreeMap::new(),
             delayed: BTreeMap::new(),
         }
+    }
+
+    /// Whether every node of the cluster can be asked for single records.
+    pub fn can_read(catalog: &Catalog) -> bool {
+        catalog.feature_level >= FeatureLevel::OWN_JOBS
     }
 
     /// How many more records may be read.

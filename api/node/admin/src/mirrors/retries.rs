@@ -4,6 +4,7 @@
 //! It cannot read those that retention has taken out of the queue, and it gets no progress of other consumer groups that read the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use machine::catalog::{Catalog, Topic};
 use machine::handover::{Cause, QueueOwed};
@@ -100,6 +101,29 @@ fn place_at(consumer: ConsumerGroupId, queue: QueueKey, next: u64) -> CursorPlac
     CursorPlace { consumer, queue, next, unacked: Vec::new(), retried: Vec::new() }
 }
 
+/// The retries in a queue that a promotion copies: `unacked`, and all from `unread_offset` on.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Unfinished {
+    pub first: u64,
+    pub unread_offset: u64,
+    pub unacked: Vec<u64>,
+    /// The unacked retries were too many to list. So all retries from the first one on are copied, finished ones too.
+    pub is_cut: bool,
+}
+
+impl Unfinished {
+    /// `stored`: the offsets that the queue has. `room`: how many unacked retries may be listed.
+    pub fn of(stored: Range<u64>, place: &CursorPlace, room: usize) -> Unfinished {
+        let unacked: Vec<u64> = place.unacked.iter().copied().filter(|it| *it >= stored.start).collect();
+        let unread_offset = place.next.clamp(stored.start, stored.end);
+        let first = unacked.first().copied().unwrap_or(unread_offset);
+        match unacked.len() > room {
+            true => Unfinished { first, unread_offset: first, unacked: Vec::new(), is_cut: true },
+            false => Unfinished { first, unread_offset, unacked, is_cut: false },
+        }
+    }
+}
+
 /// A topic of retries.
 pub(super) struct Retries<'c> {
     pub topic: &'c Topic,
@@ -172,5 +196,20 @@ impl Retries<'_> {
 
     fn queue_of(&self, owed: &QueueOwed) -> Queue {
         (self.topic.queues[owed.queue.number as usize], owed.queue)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unacked_retries_without_room_in_the_answer_are_all_copied() {
+        let queue = QueueKey { topic: TopicId(1), number: 0 };
+        let place = CursorPlace { unacked: vec![1, 4, 6], ..place_at(ConsumerGroupId(1), queue, 8) };
+        let listed = Unfinished { first: 4, unread_offset: 8, unacked: vec![4, 6], is_cut: false };
+        assert_eq!(Unfinished::of(3..10, &place, 2), listed);
+        let cut = Unfinished { first: 4, unread_offset: 4, unacked: Vec::new(), is_cut: true };
+        assert_eq!(Unfinished::of(3..10, &place, 1), cut);
     }
 }

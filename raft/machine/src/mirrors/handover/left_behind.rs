@@ -13,6 +13,7 @@ const UNKNOWN: &str = "unknown";
 const FINISHED_GROUP: &str = "finished_group";
 const REPEATS: &str = "repeats";
 const OLD_RETRIES: &str = "old_retries";
+const UNREAD_DEAD_LETTERS: &str = "unread_dead_letters";
 const PROMOTED_NAME: &str = "promoted_name";
 const COMPARED_BROKERS: &str = "compared_brokers";
 const UNCHECKED_TIMERS: &str = "unchecked_timers";
@@ -71,6 +72,8 @@ pub enum Cause {
     DeadLetters(u64),
     /// The same at Apache RocketMQ, where the `dlq` commands do not work.
     RocketMqDeadLetters(u64),
+    /// Dead letters whose topics the source has not read, while nothing else connects them with a promoted topic.
+    UnreadDeadLetters(u64),
     /// Messages that a consumer group still needs, and that retention or compaction has removed.
     Deleted(u64),
     /// A consumer group reads the topic, and the mirror does not copy its progress.
@@ -87,6 +90,8 @@ pub enum Cause {
     UncountedRepeats(String),
     /// The source has reported only the beginning of a consumer group's progress.
     Unacked,
+    /// The same in a topic of retries, at any feature level.
+    UnackedRetries,
     /// Messages that a reset at the source has brought back for a consumer group, which has its own progress in the copy.
     Skipped(u64),
     /// The same for any consumer group of a sealed copy.
@@ -220,6 +225,14 @@ impl LeftBehind {
                      the source"
                 ),
             ),
+            Cause::UnreadDeadLetters(count) => (
+                UNREAD_DEAD_LETTERS,
+                Some(count),
+                format!(
+                    "{reader} has {count} dead letters whose topics the source has not read, and they stay there: check them with \
+                     `dlq list` before you delete the source"
+                ),
+            ),
             Cause::RocketMqDeadLetters(count) => (
                 "dead_letters",
                 Some(count),
@@ -292,6 +305,14 @@ impl LeftBehind {
                      acknowledge more messages at the source, upgrade the source to feature level 12, or accept that with --now"
                 ),
             ),
+            Cause::UnackedRetries => (
+                "group",
+                None,
+                format!(
+                    "{reader} has too many unacknowledged retries, so it would get finished retries again: let it acknowledge more \
+                     retries at the source, or accept that with --now"
+                ),
+            ),
             Cause::Skipped(count) => (
                 "group",
                 Some(count),
@@ -352,7 +373,8 @@ impl LeftBehind {
 
     /// Whether no message is known to be lost by it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
-        [FINISHED_GROUP, REPEATS, OLD_RETRIES, PROMOTED_NAME].contains(&self.kind.as_str())
+        [FINISHED_GROUP, REPEATS, OLD_RETRIES, UNREAD_DEAD_LETTERS, PROMOTED_NAME]
+            .contains(&self.kind.as_str())
             || self.is_for_dry_run()
     }
 

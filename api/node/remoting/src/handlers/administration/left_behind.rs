@@ -21,10 +21,10 @@ pub async fn of_topics(call: &Call<'_>) -> Result<Reply, Refusal> {
     };
     // The inventory refuses a list above the limit, so stop copying names at the first extra one.
     let topics = call.text("topic")?.split(',').take(SOURCE_TOPICS_MAX + 1).map(asked).collect();
-    // Such a mirror can copy no consumer group of this cluster.
-    let request = ReadInventoryRequest { topics, group_patterns: Vec::new() };
+    // Such a mirror can copy no consumer group of this cluster, and its version is unknown.
+    let request = ReadInventoryRequest { topics, ..ReadInventoryRequest::default() };
     let answer = call.service().read_inventory(call.request(request)).await?;
-    let inventory = admin::mirrors::inventory::inventory(answer.into_inner());
+    let inventory = admin::mirrors::inventory_wire::inventory(answer.into_inner());
     let mut delayed: BTreeMap<&str, u64> = BTreeMap::new();
     for owed in inventory.queues.iter().filter(|owed| owed.delayed > 0) {
         *delayed.entry(owed.queue.topic.as_str()).or_default() += owed.delayed;
