@@ -48,7 +48,7 @@ impl Router {
         tasks.spawn(task);
     }
 
-    /// Starts a transfer of the leadership, and the task that ends it if it fails. The error says why Raft has stopped.
+    /// Starts a transfer of the leadership, and the task that ends it if no voter can take over. The error says why Raft has stopped.
     pub(crate) async fn begin_transfer(&self, group: &Group, to: NodeId) -> Result<(), String> {
         let (ending, mut stop) = (group.transfer_leader(self.id, to).await?, self.stop.subscribe());
         self.spawn(async move {

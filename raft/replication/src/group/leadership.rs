@@ -17,8 +17,8 @@ use crate::group::rejoin::Leadership;
 
 /// Delay between the campaigns of two voters.
 const TURN: Duration = Duration::from_millis(60);
-/// A transfer has failed after this many of the longest election timeouts. Followers campaign by themselves after two.
-const TRANSFER_TIMEOUTS: u32 = 4;
+/// Longest pause between two checks of a transfer that has not ended.
+const TRANSFER_LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl Group {
     /// The voters, as far as this replica knows, in ascending order of their ids. None before the Raft group starts.
@@ -138,7 +138,7 @@ impl Group {
     }
 
     /// Starts a transfer of the leadership to a voter. Has no effect if this replica does not lead. The caller must run the returned
-    /// task, which ends a transfer that fails.
+    /// task, which ends a transfer that no voter can take over.
     ///
     /// # Errors
     /// The reason why Raft has stopped.
@@ -155,24 +155,24 @@ impl Group {
         })
     }
 
-    /// A leader that transfers its role accepts no command until a later term, and openraft never cancels the transfer. No later term
-    /// comes if no other voter campaigns, for example because `to` has just lost its vote. So the leader begins that term itself.
+    /// A leader that transfers its role accepts no command until a later term, and openraft never cancels the transfer. If `to` has
+    /// just lost its vote and no other voter is left, the leader must begin that term itself. With another voter it must not: that
+    /// voter can need this leader's entries before it may campaign or vote.
     async fn end_failed_transfer(self, led: Option<Leadership>, to: NodeId) {
         let Some(Leadership { term, node: own }) = led else { return };
-        let until = Instant::now()
-            + Duration::from_millis(self.raft.config().election_timeout_max) * TRANSFER_TIMEOUTS;
-        while self.followed() == led && Instant::now() < until {
-            self.wait_for_change(until).await;
+        // A change of the voters from just before the transfer can become visible only now.
+        while self.followed() == led && self.voters() != [own] {
+            self.wait_for_change(Instant::now() + TRANSFER_LOOK_EVERY).await;
         }
         if self.followed() != led {
             return;
         }
-        tracing::warn!(group = %self.id, %to, "no node has taken over the leadership: ending this term");
+        tracing::warn!(group = %self.id, %to, "no voter can take over the leadership: ending this term");
         // A vote that nobody has asked for elects nobody. This log id is below every entry of a later leader, so such an entry
         // refuses the vote.
         let mut request = VoteRequest::new(Vote::new(term + 1, to.0), Some(log_id(term, own.0, u64::MAX)));
         request.leadership_transfer = true;
-        if self.raft.vote(request).await.is_ok() && self.voters() == [own] {
+        if self.raft.vote(request).await.is_ok() {
             let _ = self.raft.trigger().elect(false).await;
         }
     }
