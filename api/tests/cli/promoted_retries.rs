@@ -128,10 +128,12 @@ fn a_copied_consumer_group_does_not_miss_the_retries_of_one_that_is_not_copied()
 #[test]
 fn a_first_topic_is_found_without_its_namespace() {
     let (source, copy) = (Node::start(), Node::start());
-    source.run("ledgermq topic create shop%jobs; ledgermq group create shop%mail --from first");
+    source.run("ledgermq group create shop%mail --from first");
+    // Without the topic, the node stores the short name, as older versions do.
     for topic in ["%RETRY%shop%mail", "%DLQ%shop%mail"] {
         send_as_rocketmq_4(&source, topic, topic, &[("RETRY_TOPIC", "jobs")]);
     }
+    source.run("ledgermq topic create shop%jobs");
     let port = source.port;
     copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{port} --topics shop%jobs --groups '*'"));
     let listed = || copy.run("ledgermq mirror promote dr --dry-run 2>&1 || true");

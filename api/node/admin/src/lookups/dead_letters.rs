@@ -274,7 +274,7 @@ async fn of_compacted_topics(
             && (letter.is_copy() || retries.contains(&letter.from.topic))
             && let Ok(record) = MessageRecord::decode(&letter.record)
             && let Some(first) = first_topic(&record, |name| Some(catalog.topics.get(name)?.id))
-            && catalog.topics.get(&first).is_some_and(|topic| topic.settings.is_compacted())
+            && catalog.topics.get(&first.name).is_some_and(|topic| topic.settings.is_compacted())
         {
             found.insert(letter.offset.0);
         }

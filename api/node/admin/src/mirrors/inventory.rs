@@ -447,7 +447,7 @@ pub(crate) async fn delayed(
         cluster_id,
         end_offset: page.end,
         delayed: page.delayed,
-        records: crate::mirrors::source::for_reader(records, request.record_version),
+        records: crate::mirrors::source::for_reader(broker, queue.1, records, request.record_version),
         last_due_ms,
         last_number,
         is_last: page.is_last,

@@ -51,10 +51,10 @@ impl IntoIterator for Counts {
     }
 }
 
-/// The name of the first topic of a record. It is empty unless the record names an existing topic.
+/// The name of the first topic of a record. It is empty unless the record names exactly one existing topic.
 pub(super) fn topic_of<'c>(catalog: &'c Catalog, record: &MessageRecord) -> &'c str {
-    let first = first_topic(record, |name| Some(catalog.topics.get(name)?.id));
-    first.and_then(|name| catalog.topics.get(&name)).map_or("", |topic| &topic.name)
+    let first = first_topic(record, |name| Some(catalog.topics.get(name)?.id)).filter(|it| !it.is_ambiguous);
+    first.and_then(|it| catalog.topics.get(&it.name)).map_or("", |topic| &topic.name)
 }
 
 /// The reads of one inventory. A failure or a limit only ends a read early, so the caller must count the rest as unknown.

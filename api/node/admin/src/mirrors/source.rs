@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use broker::connections::usage::LimitedResource;
+use broker::names::RETRIES;
+use broker::operations::letter_copies::name_first_topic;
 use broker::{Administrator, Caller, Fault};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -219,7 +221,7 @@ async fn look(
             found.found.next = found.found.next.min(end);
             found.found.places.retain(|place| place.offset < end);
             found.records.truncate(found.found.places.len());
-            let records = for_reader(found.records, asked.record_version);
+            let records = for_reader(broker, it.queue, found.records, asked.record_version);
             let bytes: u64 = records.iter().map(|record| record.len() as u64 + RECORD_OVERHEAD).sum();
             if is_new && bytes > room {
                 // Long messages: the next request begins with another queue.
@@ -254,8 +256,23 @@ fn history(broker: &Administrator<'_>, group: RaftGroupId) -> u64 {
 }
 
 /// Records for a mirror whose cluster stores versions up to `newest`.
-pub(crate) fn for_reader(records: Vec<Bytes>, newest: u32) -> Vec<Bytes> {
-    records.into_iter().map(|record| MessageRecord::for_reader(record, newest)).collect()
+/// A retry gets the full name of its first topic, because the reader does not know all topics of this cluster.
+pub(crate) fn for_reader(
+    broker: &Administrator<'_>,
+    queue: QueueKey,
+    records: Vec<Bytes>,
+    newest: u32,
+) -> Vec<Bytes> {
+    let catalog = broker.node.catalog();
+    let has_retries = catalog.topic_by_id(queue.topic).is_some_and(|topic| topic.name.starts_with(RETRIES));
+    let named = |record: Bytes| match has_retries.then(|| MessageRecord::decode(&record)) {
+        Some(Ok(mut retry)) => {
+            name_first_topic(&mut retry, |name| Some(catalog.topics.get(name)?.id));
+            retry.encode()
+        }
+        _ => record,
+    };
+    records.into_iter().map(|record| MessageRecord::for_reader(named(record), newest)).collect()
 }
 
 /// Where the queues of a broker group end, or why that is unknown.

@@ -62,21 +62,36 @@ pub fn in_namespace(own_topic: &str, topic: &str) -> Option<String> {
     Some(format!("{namespace}%{topic}"))
 }
 
-/// The topic that a retry or a dead letter was first sent to, or `None` if the record names none.
-///
-/// A node stores the full name. Older versions stored the name that a Java client had written without its namespace. That name is
-/// completed only if the original proves it, so a mirror, which knows fewer topics, never gets another topic than its source.
-pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<String> {
-    let written = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
-    let has_original = |name: &String| original_queue(record).is_some_and(|it| id_of(name) == Some(it.topic));
-    Some(in_namespace(&record.topic, written).filter(has_original).unwrap_or_else(|| written.to_owned()))
+/// The topic that a retry or a dead letter was first sent to.
+#[derive(Debug, PartialEq, Eq)]
+pub struct FirstTopic {
+    /// Its name.
+    pub name: String,
+    /// Whether the record can also mean the topic of that name in the namespace of its consumer group.
+    pub is_ambiguous: bool,
 }
 
-/// Removes [`PLACE`] from a retry. The retry gets the full name of its [`first_topic`], which the place can be needed for.
-pub fn forget_place(record: &mut MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) {
-    let first = first_topic(record, id_of).unwrap_or_else(|| retry_topic(record).to_owned());
-    record.properties.retain(|(name, _)| name != PLACE && name != RETRY_TOPIC);
+/// The first topic of a record, or `None` if the record names none. `id_of` must know all topics of the record's cluster.
+///
+/// A node stores the full name. Older versions stored the name that a Java client had written without its namespace. So the topic in
+/// that namespace is meant if the original was there, or if only that topic exists.
+pub fn first_topic(record: &MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) -> Option<FirstTopic> {
+    let written = Some(retry_topic(record)).filter(|topic| !topic.is_empty() && owner(topic).is_none())?;
+    let twin = in_namespace(&record.topic, written).and_then(|name| Some((id_of(&name)?, name)));
+    let (name, is_ambiguous) = match (twin, original_queue(record)) {
+        (Some((id, name)), Some(queue)) if queue.topic == id => (name, false),
+        (Some((_, name)), _) if id_of(written).is_none() => (name, false),
+        (twin, queue) => (written.to_owned(), twin.is_some() && queue.is_none()),
+    };
+    Some(FirstTopic { name, is_ambiguous })
+}
+
+/// Writes the name of its [`first_topic`] into a retry. That must happen before the retry loses its [`PLACE`], or leaves its cluster.
+pub fn name_first_topic(record: &mut MessageRecord, id_of: impl Fn(&str) -> Option<TopicId>) {
+    let first = first_topic(record, id_of).map_or_else(|| retry_topic(record).to_owned(), |it| it.name);
+    record.properties.retain(|(name, _)| name != RETRY_TOPIC);
     record.properties.push((RETRY_TOPIC.to_owned(), first));
+    record.properties.sort_unstable();
 }
 
 /// The queue in which the original of a copy was.
@@ -184,8 +199,8 @@ impl Administrator<'_> {
             self.access.may(caller, Action::Publish, Target::topic(name))
                 || catalog.topics.contains_key(&record.topic)
         };
-        if let Some(first) = first.filter(|name| may_use(name)) {
-            record.topic = first;
+        if let Some(first) = first.filter(|it| may_use(&it.name)) {
+            record.topic = first.name;
         }
         if record.topic.starts_with(DEAD_LETTERS) {
             // It names no original topic. A refusal would stop an older command before the other dead letters.
@@ -252,7 +267,7 @@ mod tests {
 
     #[test]
     fn only_the_record_of_a_consumer_group_names_another_first_topic() {
-        let first = |topic, named| first_topic(&copy(topic, named, None), id_of);
+        let first = |topic, named| first_topic(&copy(topic, named, None), id_of).map(|it| it.name);
         assert_eq!(first("jobs", Some("forwarded")).as_deref(), Some("jobs"));
         assert_eq!(first("%RETRY%g", Some("jobs")).as_deref(), Some("jobs"));
         assert_eq!(first("%RETRY%g", None), None);
@@ -260,19 +275,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_original_adds_a_namespace_to_a_stored_name() {
-        for (named, original_in, expected) in [
-            ("jobs", Some(1), "shop%jobs"),
-            ("jobs", Some(9), "jobs"),
-            ("jobs", None, "jobs"),
-            ("shop%jobs", None, "shop%jobs"),
-            ("mail", Some(2), "shop%mail"),
-            ("mail", Some(3), "mail"),
+    fn the_original_decides_between_a_topic_and_its_twin_in_the_namespace() {
+        for (named, original_in, name, is_ambiguous) in [
+            ("jobs", None, "shop%jobs", false),
+            ("jobs", Some(9), "shop%jobs", false),
+            ("shop%jobs", None, "shop%jobs", false),
+            ("mail", Some(2), "shop%mail", false),
+            ("mail", Some(3), "mail", false),
+            ("mail", None, "mail", true),
         ] {
             let mut record = copy("%DLQ%shop%g", Some(named), original_in);
-            assert_eq!(first_topic(&record, id_of).as_deref(), Some(expected));
-            forget_place(&mut record, id_of);
-            assert_eq!(record.properties, [(RETRY_TOPIC.to_owned(), expected.to_owned())]);
+            assert_eq!(first_topic(&record, id_of), Some(FirstTopic { name: name.into(), is_ambiguous }));
+            name_first_topic(&mut record, id_of);
+            assert_eq!(retry_topic(&record), name);
         }
     }
 }

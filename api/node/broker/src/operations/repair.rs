@@ -12,7 +12,7 @@ use machine::request::{DeadLettersWanted, Handling, ResendResult};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 
-use super::letter_copies::{RECONSUME_TIMES, forget_place};
+use super::letter_copies::{PLACE, RECONSUME_TIMES, name_first_topic};
 use super::letter_marks::{Mark, MarkKind};
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish};
@@ -110,7 +110,7 @@ impl Administrator<'_> {
 /// A retry without attempts. It does not name its original either: the copy can fail before its dead letter is marked, and that
 /// failure would count as a repeat.
 fn fresh_retry(mut record: MessageRecord, catalog: &Catalog) -> MessageRecord {
-    forget_place(&mut record, |name| Some(catalog.topics.get(name)?.id));
-    record.properties.retain(|(name, _)| name != RECONSUME_TIMES);
+    name_first_topic(&mut record, |name| Some(catalog.topics.get(name)?.id));
+    record.properties.retain(|(name, _)| name != RECONSUME_TIMES && name != PLACE);
     MessageRecord { due_ms: None, half: false, lite_topic: None, ..record }
 }

@@ -1,7 +1,7 @@
 //! A Java client with a namespace leaves it out of [`names::RETRY_TOPIC`] when it writes a retry or a dead letter itself.
 //!
-//! The name is completed here, before the copy is stored. Later readers cannot do that: the original may be gone by then, and a mirror
-//! does not know all topics of its source.
+//! The name is completed here, before the copy is stored. A later reader may no longer find the original, which decides between
+//! a topic and its twin in the namespace.
 
 use broker::operations::letter_copies::{in_namespace, retry_topic};
 use broker::{Caller, Fault};

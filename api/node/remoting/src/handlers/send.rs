@@ -12,6 +12,7 @@ use broker::operations::send::SendResult;
 use machine::features::FeatureLevel;
 use machine::hash::hash64;
 use machine::request::MessageLocation;
+use machine::rules::names::owner;
 use raft::clock;
 use store::record::MessageRecord;
 use tokio::task::spawn_blocking;
@@ -57,6 +58,8 @@ pub async fn send(
 
     if own_topics::is_own(&header.topic) {
         Box::pin(own_topics::create_for_send(handler, caller, &header.topic)).await?;
+    }
+    if owner(&header.topic).is_some() {
         Box::pin(namespaces::complete(handler, caller, &mut header)).await?;
     }
     // A client may ask before its first heartbeat. A forwarded request message has a stamp, or names another client.

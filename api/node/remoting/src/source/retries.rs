@@ -1,7 +1,7 @@
 //! Moves a retry of another LedgerMQ cluster here. A retry has the number of its first message, which becomes the dead letter after
 //! the last attempt. That number contains the id of the topic, and the copy has another id.
 
-use broker::operations::letter_copies::{first_topic, forget_place};
+use broker::operations::letter_copies::{first_topic, name_first_topic};
 use bytes::Bytes;
 use machine::mirrors::Mirror;
 use machine::names::{QueueKey, TopicId};
@@ -17,16 +17,18 @@ use crate::message::stored::property;
 /// The record is damaged.
 pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) -> Result<String, RecordError> {
     let mut message = MessageRecord::decode(record)?;
-    let id_of = |name: &str| Some(TopicId(mirror.copies.get(name)?.original));
+    // The source can have a topic of any name. It completes the name itself, unless it has an older version.
+    let id_of = |name: &str| Some(TopicId(mirror.copies.get(name).map_or(u32::MAX, |copy| copy.original)));
     let (topic, first) = first_message(&message, id_of);
-    forget_place(&mut message, id_of);
+    name_first_topic(&mut message, id_of);
+    message.properties.retain(|(name, _)| name != names::PLACE);
     if let Some((queue, offset)) = first
         && let Some(copy) = mirror.copies.get(&topic).filter(|copy| copy.original == queue.topic.0)
         && let Some(number) = number_here(shared, QueueKey { topic: copy.topic, ..queue }, offset)
     {
         message.properties.push((names::PLACE.to_owned(), number.to_string()));
+        message.properties.sort_unstable();
     }
-    message.properties.sort_unstable();
     *record = message.encode();
     Ok(topic)
 }
@@ -45,7 +47,7 @@ fn first_message(
     retry: &MessageRecord,
     id_of: impl Fn(&str) -> Option<TopicId>,
 ) -> (String, Option<(QueueKey, u64)>) {
-    let topic = first_topic(retry, id_of).unwrap_or_default();
+    let topic = first_topic(retry, id_of).map(|it| it.name).unwrap_or_default();
     (topic, property(retry, names::PLACE).and_then(|number| queued(number.parse().ok()?)))
 }
 
