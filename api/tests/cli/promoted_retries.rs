@@ -145,6 +145,15 @@ fn a_first_topic_is_found_without_its_namespace() {
         [copy.bodies("shop%jobs"), copy.bodies("%RETRY%shop%mail")],
         [["%DLQ%shop%mail"], ["%RETRY%shop%mail"]]
     );
+
+    let port = copy.port;
+    source.run("ledgermq topic delete shop%jobs --yes");
+    source
+        .run(&format!("ledgermq mirror create back --from 127.0.0.1:{port} --topics shop%jobs --groups '*'"));
+    until_ok(|| {
+        let listed = source.run("ledgermq mirror promote back --dry-run 2>&1 || true");
+        listed.contains("has 1 retries of an earlier topic shop%jobs").then_some(()).ok_or(listed)
+    });
 }
 
 /// Sends a message, and returns the number by which a copy names it.

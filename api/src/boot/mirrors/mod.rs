@@ -297,7 +297,7 @@ impl MirrorClient for Sources {
     }
 
     fn retry_origin(&self, record: &Bytes) -> Result<(String, Option<TopicId>), String> {
-        remoting::source::retries::origin(record).map_err(|error| error.to_string())
+        remoting::source::retries::origin(&self.catalog.latest(), record).map_err(|error| error.to_string())
     }
 }
 

@@ -3,6 +3,7 @@
 
 use broker::operations::letter_copies::{first_topic, name_first_topic};
 use bytes::Bytes;
+use machine::catalog::Catalog;
 use machine::mirrors::Mirror;
 use machine::names::{QueueKey, TopicId};
 use store::record::{MessageRecord, RecordError};
@@ -37,8 +38,9 @@ pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) ->
 ///
 /// # Errors
 /// The record is damaged.
-pub fn origin(record: &Bytes) -> Result<(String, Option<TopicId>), RecordError> {
-    let (topic, first) = first_message(&MessageRecord::decode(record)?, |_| None);
+pub fn origin(catalog: &Catalog, record: &Bytes) -> Result<(String, Option<TopicId>), RecordError> {
+    let (topic, first) =
+        first_message(&MessageRecord::decode(record)?, |name| Some(catalog.topics.get(name)?.id));
     Ok((topic, first.map(|(queue, _)| queue.topic)))
 }
 
