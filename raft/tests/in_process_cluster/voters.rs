@@ -456,14 +456,10 @@ async fn a_transfer_to_a_node_that_has_just_lost_its_vote_ends() {
             if !is_paused || term_seen(node).await != term {
                 continue;
             }
-            let next_term = async {
-                while term_seen(node).await == term {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-            };
+            let next_term = cluster.until("a later term", 1, GROUP, |replica| replica.term > term);
             tokio::select! {
                 ended = transfer => assert!(ended.is_err(), "a node without a vote leads"),
-                () = next_term => return,
+                _ = next_term => return,
             }
         }
     };
