@@ -210,7 +210,7 @@ impl Membership {
     }
 }
 
-/// Checks the nodes for new broker groups. Their number must be odd: four replicas tolerate no more failures than three.
+/// Checks the nodes for new broker groups. The number of nodes must be odd, because four replicas survive only one failure, as three do.
 fn check_placement(mut nodes: Vec<NodeId>) -> Result<Vec<NodeId>, RequestError> {
     nodes.sort_unstable();
     nodes.dedup();

@@ -168,8 +168,8 @@ impl Group {
             return;
         }
         tracing::warn!(group = %self.id, %to, "no voter can take over the leadership: ending this term");
-        // A vote that nobody has asked for elects nobody. This log id is below every entry of a later leader, so such an entry
-        // refuses the vote.
+        // The leader ends its term by voting for `to` in the next term. That cannot elect `to`, which has no vote and does not campaign.
+        // The log id is lower than any entry of a later term, so this replica refuses the request if it has such an entry.
         let mut request = VoteRequest::new(Vote::new(term + 1, to.0), Some(log_id(term, own.0, u64::MAX)));
         request.leadership_transfer = true;
         if self.raft.vote(request).await.is_ok() {

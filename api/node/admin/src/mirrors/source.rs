@@ -255,8 +255,8 @@ fn history(broker: &Administrator<'_>, group: RaftGroupId) -> u64 {
     broker.node.recoveries_of(group).map_or(0, |recoveries| (u64::from(group.0) << 32) + recoveries)
 }
 
-/// Records for a mirror whose cluster stores versions up to `newest`.
-/// A retry gets the full name of its first topic, because the reader does not know all topics of this cluster.
+/// Records for a mirror whose cluster stores versions up to `newest`. A retry gets the full name of its first topic, because the
+/// mirror does not know all topics of this cluster.
 pub(crate) fn for_reader(
     broker: &Administrator<'_>,
     queue: QueueKey,
