@@ -48,52 +48,67 @@ impl Membership {
     pub fn remove_node(&self, node: NodeId, deadline: Instant) -> Reply<'_, Removal> {
         self.reports.note_chosen_leaders();
         Box::pin(async move {
-            let is_member = self.router.nodes().iter().any(|info| info.id == node);
-            let voting = self.groups_with_vote(node).await;
-            let catalog = self.router.catalog.latest();
-            let mut groups = self.router.all_groups();
-            groups.retain(|group| catalog.is_in_placement(node, *group) || voting.contains(group));
-            let mut removal = Removal { groups: groups.len() as u32, ..Removal::default() };
-            let until = || deadline.min(Instant::now() + STEP_WITHIN);
-            // The node may have the last copy of a lost group.
-            self.refuse_lost(&groups, deadline).await?;
-            // Also if the node is removed already: a learner that was down then may run now.
-            if !self.replace_removed(node, deadline).await? {
-                return Ok(removal);
+            let mut removal = Removal::default();
+            // A step that gets no time fails as if its Raft group had no leader. Then the removal is only unfinished.
+            let is_out_of_time = |group| Instant::now() >= deadline && self.router.seems_led(group);
+            match self.continue_removal(node, &mut removal, deadline).await {
+                Err(RequestError::NoLeader { group }) if is_out_of_time(group) => Ok(removal),
+                result => result.map(|()| removal),
             }
-            if is_member {
-                let seen = self.catalog_for_removal(node, deadline).await?;
-                let is_new =
-                    |group: &RaftGroupId| seen.is_in_placement(node, *group) && !groups.contains(group);
-                if seen.groups.iter().any(is_new) {
-                    return Ok(removal);
-                }
-                for group in &groups {
-                    if !self.remove_replica(*group, node, until()).await? {
-                        return Ok(removal);
-                    }
-                    removal.groups_done += 1;
-                    if Instant::now() >= deadline {
-                        return Ok(removal);
-                    }
-                }
-                if !self.remove_cleared_member(node, &seen, deadline).await? {
-                    return Ok(removal);
-                }
-            } else {
-                self.remove_member(node, deadline).await?;
-            }
-            // A node that was still joining may have added itself again, and even got a vote. Once it is no member, it cannot.
-            for group in groups.into_iter().filter(|_| node != self.router.id) {
-                // The caller repeats an unfinished removal. Without time left, a group would seem to have no leader.
-                if Instant::now() >= deadline || !self.remove_replica(group, node, until()).await? {
-                    return Ok(removal);
-                }
-            }
-            // A node that has removed itself is stopping, and its peers no longer answer it.
-            let is_done = node == self.router.id || self.groups_with_vote(node).await.is_empty();
-            Ok(Removal { done: is_done, groups_done: removal.groups, groups: removal.groups })
         })
+    }
+
+    /// Takes the next steps of a removal, and notes the progress in `removal`.
+    async fn continue_removal(
+        &self,
+        node: NodeId,
+        removal: &mut Removal,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        let is_member = self.router.nodes().iter().any(|info| info.id == node);
+        let voting = self.groups_with_vote(node).await;
+        let catalog = self.router.catalog.latest();
+        let mut groups = self.router.all_groups();
+        groups.retain(|group| catalog.is_in_placement(node, *group) || voting.contains(group));
+        removal.groups = groups.len() as u32;
+        let until = || deadline.min(Instant::now() + STEP_WITHIN);
+        // The node may have the last copy of a lost group.
+        self.refuse_lost(&groups, deadline).await?;
+        // Also if the node is removed already: a learner that was down then may run now.
+        if !self.replace_removed(node, deadline).await? {
+            return Ok(());
+        }
+        if is_member {
+            let seen = self.catalog_for_removal(node, deadline).await?;
+            let is_new = |group: &RaftGroupId| seen.is_in_placement(node, *group) && !groups.contains(group);
+            if seen.groups.iter().any(is_new) {
+                return Ok(());
+            }
+            for group in &groups {
+                if !self.remove_replica(*group, node, until()).await? {
+                    return Ok(());
+                }
+                removal.groups_done += 1;
+                if Instant::now() >= deadline {
+                    return Ok(());
+                }
+            }
+            if !self.remove_cleared_member(node, &seen, deadline).await? {
+                return Ok(());
+            }
+        } else {
+            self.remove_member(node, deadline).await?;
+        }
+        // A node that was still joining may have added itself again, and even got a vote. Once it is no member, it cannot.
+        for group in groups.into_iter().filter(|_| node != self.router.id) {
+            if !self.remove_replica(group, node, until()).await? {
+                return Ok(());
+            }
+        }
+        // A node that has removed itself is stopping, and its peers no longer answer it.
+        removal.done = node == self.router.id || self.groups_with_vote(node).await.is_empty();
+        removal.groups_done = removal.groups;
+        Ok(())
     }
 
     /// The Raft groups that count the vote of a node, whatever their placements are.

@@ -185,7 +185,7 @@ impl Membership {
                 }
                 Err(error) => return Err(error),
             }
-            // Without time left, the group would seem to have no leader.
+            // The next call has the time for a whole step.
             if Instant::now() + STEP_WITHIN >= deadline {
                 return Ok(false);
             }

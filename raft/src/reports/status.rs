@@ -25,6 +25,9 @@ use crate::space::{DiskLevel, DiskStatus};
 use crate::tls::OwnCertificate;
 
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Time for a peer that is down to answer, because it may just have come back. A lost machine uses all of it in every status, and a
+/// change of the cluster reads the status several times in one call.
+const DOWN_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// The status of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -278,7 +281,9 @@ impl Reports {
                 let program = |answer: &peer::StatusResponse| {
                     (info.id, ProgramStatus::of(answer, asked_ms, platform::monotonic() - begun))
                 };
-                let answer = self.status_of_node(info.id, STATUS_WAIT_MAX).await;
+                let is_down = self.router.presence.is_found_down(info.id);
+                let within = if is_down { DOWN_WAIT_MAX } else { STATUS_WAIT_MAX };
+                let answer = self.status_of_node(info.id, within).await;
                 (answer.as_ref().map(program), (info.clone(), answer))
             });
             let (programs, answers): (Vec<_>, Vec<_>) =

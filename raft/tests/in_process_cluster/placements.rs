@@ -1,4 +1,4 @@
-//! Commands that add replicas to one placed broker group at the same time.
+//! Commands that add replicas to a placed broker group: at the same time, or without time left.
 
 use std::time::Duration;
 
@@ -46,4 +46,26 @@ async fn voters_that_are_added_at_once_leave_three_replicas() {
     let added = join_all([2, 3, 4].map(add)).await;
     assert_eq!(added.iter().filter(|is_added| **is_added).count(), 2, "{added:?}");
     assert_eq!(cluster.node(1).catalog().placements[&group].len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_without_time_is_unfinished_and_reports_no_missing_leader() {
+    let cluster = Cluster::start(4, 1).await;
+    let group = on_one_node(&cluster).await;
+    let (through, deadline) = (cluster.node(4), test_deadline());
+    let is_led = || through.seems_led(group) && through.seems_led(RaftGroupId::META);
+    let mut calls = 0;
+    while calls < 100 {
+        let was_led = is_led();
+        let removal = through.cluster().remove_node(NodeId(1), Instant::now()).await;
+        if was_led && is_led() {
+            let missed = [group, RaftGroupId::META].map(|group| Err(RequestError::NoLeader { group }));
+            assert!(!missed.contains(&removal), "call {calls}: {removal:?}");
+            calls += 1;
+        }
+        assert!(Instant::now() < deadline, "{removal:?}");
+        tokio::task::yield_now().await;
+    }
+    let remove = async |deadline| Ok(through.cluster().remove_node(NodeId(1), deadline).await?.done);
+    assert!(is_done("the only voter", remove).await, "calls with time must finish the removal");
 }

@@ -145,6 +145,11 @@ impl Presence {
         !self.is_up(id) || self.missed.peek(|missed| missed.contains(&id))
     }
 
+    /// Whether a peer has failed to answer, and is still down. That is not known of a peer before the first attempt has ended.
+    pub fn is_found_down(&self, id: NodeId) -> bool {
+        !self.is_up(id) && self.missed.peek(|missed| missed.contains(&id))
+    }
+
     /// Resolves when a peer goes down or becomes silent, after this call.
     pub async fn until_missed(&self, id: NodeId) {
         let mut missed = self.missed.subscribe();
