@@ -7,7 +7,7 @@ use errors::ErrorText;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use proto::peer::HandOverRequest;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::group::members::MembershipView;
@@ -17,8 +17,6 @@ use crate::routing::Reply;
 use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, LeaderError, invalid};
 
-/// A listening peer is connected within this time: see [`crate::peers::pool`].
-pub(super) const HEARD_OF_WITHIN: Duration = Duration::from_secs(3);
 /// A peer that has stopped may run again, and is connected again within this time: see [`crate::peers::pool`].
 const BACK_WITHIN: Duration = Duration::from_millis(500);
 /// A drained node is not elected for this long. It is about to stop, or under maintenance.
@@ -99,6 +97,9 @@ impl Membership {
                 return Err(LeaderError::Refused(errors::node_no_answer(to)));
             }
             Some(to) => {
+                while !self.majority_answers(&[to], deadline).await {
+                    self.wait_for_progress(group, to, deadline).await?;
+                }
                 self.wait_for_entries(group, to, deadline).await?;
                 to
             }
@@ -203,16 +204,8 @@ impl Membership {
         alone
     }
 
-    /// Whether a node answers. Waits for one that has only just started.
-    pub(super) async fn answers(&self, id: NodeId, deadline: Instant) -> bool {
-        let until = deadline.min(Instant::now() + HEARD_OF_WITHIN);
-        let mut live = self.router.presence.live();
-        let up = live.wait_for(|live| live.iter().any(|node| node.id == id));
-        timeout_at(until, up).await.is_ok_and(|up| up.is_ok())
-    }
-
-    /// The most caught-up voter. Waits if this node does not know the other voters' progress yet: it may have just
-    /// started or been elected, or all others may have just restarted.
+    /// The most caught-up voter, once it has answered. Waits if this node does not know the other voters' progress yet: it may have
+    /// just started or been elected, or all others may have just restarted.
     async fn successor(
         &self,
         group: &Group,
@@ -223,7 +216,9 @@ impl Membership {
         let back_by = deadline.min(Instant::now() + BACK_WITHIN);
         let until = || if others() { deadline } else { back_by };
         while group.leader() == Some(self.router.id) && Instant::now() < until() {
-            if let Some(successor) = self.router.most_caught_up(group, voters) {
+            if let Some(successor) = self.router.most_caught_up(group, voters)
+                && self.majority_answers(&[successor], deadline).await
+            {
                 return Ok(successor);
             }
             self.router.wait_for_leader_change(group.id, deadline).await;

@@ -4,6 +4,7 @@
 //! replicas. Each node does its own part of that.
 
 mod alone;
+mod answers;
 pub(crate) mod bootstrap;
 pub(crate) mod clock_file;
 pub(crate) mod cluster_id;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::latest::{Latest, TakeLatest};
 use crate::membership::Membership;
-use crate::membership::leadership::HEARD_OF_WITHIN;
+use crate::membership::answers::HEARD_OF_WITHIN;
 
 /// The first leader waits this long for all nodes to name their feature levels.
 const FOUNDERS_WAIT: Duration = HEARD_OF_WITHIN;

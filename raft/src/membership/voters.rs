@@ -125,13 +125,13 @@ impl Membership {
                     self.transfer_leadership_here(group, None, deadline).await?;
                     return Err(LeaderError::NotLeader);
                 }
-                group.append_membership(&known, known.with_vote(node, votes)?, deadline).await?;
+                self.append_vote(group, &known, node, votes, deadline).await?;
             } else if !self.answers(node, deadline).await {
                 return Err(LeaderError::Refused(errors::node_no_answer(node)));
             } else {
                 behind = goal.saturating_sub(known.matched.unwrap_or(0));
                 if known.matched.is_some_and(|matched| matched >= goal) {
-                    group.append_membership(&known, known.with_vote(node, votes)?, deadline).await?;
+                    self.append_vote(group, &known, node, votes, deadline).await?;
                 }
             }
             if Instant::now() >= deadline {
@@ -139,6 +139,25 @@ impl Membership {
             }
             self.router.wait_for_leader_change(group.id, deadline).await;
         }
+    }
+
+    /// Appends a change of the voters if a quorum of the new voters answers. The entry takes effect before it is committed, so without
+    /// that quorum nothing could be committed any more. The caller checks the result.
+    async fn append_vote(
+        &self,
+        group: &Group,
+        known: &MembershipView,
+        node: NodeId,
+        votes: bool,
+        deadline: Instant,
+    ) -> Result<(), LeaderError> {
+        let changed = known.with_vote(node, votes)?;
+        let others = known.voters().into_iter().filter(|id| *id != node);
+        let voters: Vec<NodeId> = others.chain(votes.then_some(node)).collect();
+        if self.majority_answers(&voters, deadline).await {
+            group.append_membership(known, changed, deadline).await?;
+        }
+        Ok(())
     }
 
     /// Fails if the Raft group would have no quorum without `node`.
