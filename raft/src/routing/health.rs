@@ -162,10 +162,11 @@ impl Router {
         }
     }
 
+    /// The other voter with the most entries, among those that are neither down nor silent.
     pub(crate) fn most_caught_up(&self, group: &Group, voters: &[NodeId]) -> Option<NodeId> {
         let matched = group.raft_state().matched.into_iter();
         matched
-            .filter(|(id, _)| voters.contains(id) && self.presence.is_up(*id) && *id != self.id)
+            .filter(|(id, _)| voters.contains(id) && !self.presence.is_missed(*id) && *id != self.id)
             .max_by_key(|(_, matched)| *matched)
             .map(|(id, _)| id)
     }
