@@ -63,7 +63,9 @@ pub(super) async fn move_replica(
     to: &str,
     until: Instant,
 ) -> Result<u64, Failure> {
-    let mut steps = Steps::begin(&format!("{group}: node {to} is catching up"), until);
+    // `rebalance` and `spread-zones` skip a broker group with an unfinished move.
+    let mut steps = Steps::begin(&format!("{group}: node {to} is catching up"), until)
+        .continued_by(&format!("ledgermq cluster move-replica {group} --from {from} --to {to}"));
     loop {
         let request =
             admin::MoveReplicaRequest { group: group.to_owned(), from: from.to_owned(), to: to.to_owned() };

@@ -23,11 +23,29 @@ pub(super) struct Steps {
     behind_max: u64,
     /// When the first call without an answer failed.
     silent_since: Option<Instant>,
+    /// What continues the change after the timeout.
+    next: String,
 }
 
 impl Steps {
     pub(super) fn begin(what: &str, until: Instant) -> Steps {
-        Steps { bar: progress(1, what), begun: Instant::now(), until, behind_max: 1, silent_since: None }
+        let next = "repeat the command with a longer --wait".to_owned();
+        Steps {
+            bar: progress(1, what),
+            begun: Instant::now(),
+            until,
+            behind_max: 1,
+            silent_since: None,
+            next,
+        }
+    }
+
+    /// Names the command that continues the change, if a repeat of the running command may not.
+    pub(super) fn continued_by(self, command: &str) -> Steps {
+        Steps {
+            next: format!("run `{command}` with a longer --wait, before you repeat any other command"),
+            ..self
+        }
     }
 
     /// The answer to a call. `None` after an error that may pass: the caller repeats the call, which is one step.
@@ -68,8 +86,7 @@ impl Steps {
         }
         self.bar.abandon();
         let state = state();
-        Err(Failure::Failed(format!("{state}. Nothing is lost"))
-            .advise("repeat the command with a longer --wait"))
+        Err(Failure::Failed(format!("{state}. Nothing is lost")).advise(&self.next))
     }
 
     /// Removes the bar. Returns the duration of the change in milliseconds.
@@ -106,6 +123,14 @@ mod tests {
         assert_eq!([shown(40), shown(10), shown(60), shown(0)].map(|(done, _)| done), [0, 30, 0, 60]);
         assert_eq!(shown(0), (60, Some(60)));
         assert!(steps.check_time(|| unreachable!("there is time left")).is_ok());
+    }
+
+    #[test]
+    fn a_timeout_names_the_command_that_continues_the_change() {
+        let steps = Steps::begin("g1", Instant::now()).continued_by("ledgermq cluster move-replica g1");
+        let failure = steps.check_time(|| "g1 has not moved yet".to_owned()).expect_err("the time is over");
+        let Failure::Advised { next, .. } = failure else { panic!("no advice: {failure}") };
+        assert!(next.starts_with("run `ledgermq cluster move-replica g1` with a longer --wait"), "{next}");
     }
 
     #[test]
