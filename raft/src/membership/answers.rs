@@ -1,8 +1,8 @@
-//! Whether the nodes that a change needs answer.
+//! Checks that the nodes answer before a change of the cluster relies on them.
 //!
 //! A node counts as connected for some seconds after its machine is lost. So a missing connection is enough to refuse a change, but a
-//! connection is not enough to begin one. New voters, and a transfer of the leadership, stop a Raft group if their nodes are gone, and
-//! cannot be undone then. The leader begins them only after [`Membership::majority_answers`].
+//! connection is not enough to begin one. A Raft group stops if its new quorum or its next leader is gone, and the change cannot be
+//! undone then. So the leader first calls [`Membership::majority_answers`].
 
 use std::future::ready;
 use std::time::Duration;

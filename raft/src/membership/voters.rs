@@ -141,8 +141,8 @@ impl Membership {
         }
     }
 
-    /// Appends a change of the voters if a quorum of the new voters answers. The entry takes effect before it is committed, so without
-    /// that quorum nothing could be committed any more. The caller checks the result.
+    /// Appends a change of the voters if a quorum of the new voters answers. The change takes effect before it is committed. So the
+    /// Raft group would stop if that quorum were missing. The caller must check whether the voters have changed.
     async fn append_vote(
         &self,
         group: &Group,

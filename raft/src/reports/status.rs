@@ -25,8 +25,8 @@ use crate::space::{DiskLevel, DiskStatus};
 use crate::tls::OwnCertificate;
 
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Time for a peer that is down to answer, because it may just have come back. A lost machine uses all of it in every status, and a
-/// change of the cluster reads the status several times in one call.
+/// Time for a peer that is down to answer, because it may just have come back. It must be short: every status waits this long for
+/// a lost machine, and a change of the cluster reads the status several times in one call.
 const DOWN_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// The status of a replica.

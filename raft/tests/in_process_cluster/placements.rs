@@ -54,7 +54,7 @@ async fn a_removal_without_time_is_unfinished_and_reports_no_missing_leader() {
     let group = on_one_node(&cluster).await;
     let (through, deadline) = (cluster.node(4), test_deadline());
     let is_led = || through.seems_led(group) && through.seems_led(RaftGroupId::META);
-    // Node 4 has no replica, so it learns the leader late. Until then it may report a missing leader.
+    // Node 4 has no replica, so it learns the leader late, and no event tells when. Until then it may report a missing leader.
     while !is_led() {
         assert!(Instant::now() < deadline, "node 4 never learns the leaders");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -23,7 +23,7 @@ pub(super) struct Steps {
     behind_max: u64,
     /// When the first call without an answer failed.
     silent_since: Option<Instant>,
-    /// What continues the change after the timeout.
+    /// The advice that the user gets after the timeout.
     next: String,
 }
 
@@ -40,7 +40,7 @@ impl Steps {
         }
     }
 
-    /// Names the command that continues the change, if a repeat of the running command may not.
+    /// Advises `command` after the timeout. Use it if a repeat of the running command would skip the unfinished change.
     pub(super) fn continued_by(self, command: &str) -> Steps {
         Steps {
             next: format!("run `{command}` with a longer --wait, before you repeat any other command"),
